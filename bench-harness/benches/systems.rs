@@ -15,7 +15,6 @@
     reason = "speed is measured against the wall clock"
 )]
 
-use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use bench_harness::bench_workload::{Workload, endless};
@@ -24,7 +23,7 @@ use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
 use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::params::engine_choice::{LoopNeeds, TierSetup, choose_request_loops};
+use sim_core::config::params::engine_choice::{LoopNeeds, choose_request_loop};
 use sim_core::config::{Fanout, Fault, FaultKind, GossipConfig, GossipPayload, Scenario, Targets};
 use sim_core::engine::resources::{Clock, RunParams};
 use sim_core::engine::schedule::{Phase, TickSchedules};
@@ -182,16 +181,12 @@ struct TimedFleet {
 
 impl TimedFleet {
     fn warmed_up(scenario: &Scenario, phase: Phase) -> Self {
-        let mut tiers = [TierSetup {
-            scenario: Cow::Borrowed(scenario),
-            params: RunParams::new(scenario, 0, 0),
-        }];
+        let mut params = RunParams::new(scenario, 0, 0);
         let needs = LoopNeeds {
             batches: true,
             general_loop: false,
         };
-        choose_request_loops(&mut tiers, needs);
-        let [TierSetup { params, .. }] = tiers;
+        choose_request_loop(scenario, &mut params, needs);
         let warm_up_ticks = params.ticks.tick_of(scenario.warmup_ns);
         let world = spawn_fleet(scenario, params, Options::default());
         let mut world = world.expect("the scenario has no trace");

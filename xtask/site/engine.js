@@ -88,8 +88,7 @@ const engine = (() => {
         status = Number(await reader.line());
       return new Response(await reader.line(), { status });
     }
-    // There are two sides by default. A multi-tier system is a single run, so the API rejects the
-    // other requests.
+    // There are two sides by default. If the scenario has one policy, the API rejects the second.
     const request = JSON.parse(body);
     const readers = await Promise.all(
       Array.from({ length: request.sides?.length || 2 }, (_, run) =>

@@ -46,9 +46,9 @@ pub struct ConfigFile {
     pub text: String,
 }
 
-/// Returns the processes of one load balancer, given the address on which it must listen and the
-/// addresses of the servers. A chain of proxies has several.
-pub type Launch<'a> = Box<dyn Fn(SocketAddrV4, &[SocketAddrV4]) -> Vec<Proxy> + 'a>;
+/// Returns the process of one load balancer, given the address on which it must listen and the
+/// addresses of the servers.
+pub type Launch<'a> = Box<dyn Fn(SocketAddrV4, &[SocketAddrV4]) -> Proxy + 'a>;
 
 /// One simulation run, prepared for replay against a real proxy.
 pub struct Trial<'a> {

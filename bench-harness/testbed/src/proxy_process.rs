@@ -107,9 +107,8 @@ pub fn run(trials: &[Trial<'_>]) -> io::Result<Vec<TrialResult>> {
         let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
         let testbed = Testbed::new(trial, addresses.clone())?;
         for address in addresses {
-            for proxy in (trial.launch)(address, &testbed.servers) {
-                processes.push(ProxyProcess::start(proxy, index)?);
-            }
+            let proxy = (trial.launch)(address, &testbed.servers);
+            processes.push(ProxyProcess::start(proxy, index)?);
             balancers.push(address);
         }
         testbeds.push(testbed);
@@ -207,11 +206,9 @@ mod tests {
             workload.arrivals.poisson.rate = '10/s'
             servers = [{ count = 1, concurrency = 1, service_time.constant.mean = '1ms' }]";
         let scenario = Scenario::parse(text, &[], &|_| Err(String::new())).expect("a scenario");
-        let launch = |_, _: &[_]| {
-            vec![Proxy {
-                command: ["sh", "-c", "echo bad line >&2"].map(String::from).into(),
-                configuration: None,
-            }]
+        let launch = |_, _: &[_]| Proxy {
+            command: ["sh", "-c", "echo bad line >&2"].map(String::from).into(),
+            configuration: None,
         };
         let error = run(&[Trial::new(&scenario, &[], Box::new(launch))]).expect_err("no result");
         assert_eq!(error.to_string(), "sh ended (exit status: 0):\nbad line");

@@ -12,7 +12,7 @@ mod error_handling;
 #[path = "../../tests/all/recorded_cells.rs"]
 mod recorded_cells;
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::SocketAddrV4;
 
 use lbsim_testbed::{Program, Proxy, Trial, TrialResult, Upstream};
 use sim_core::config::Scenario;
@@ -28,18 +28,11 @@ use crate::recorded_cells::{Cell, RealProxy};
 
 /// The root directory of the repository.
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-/// The address on which the second proxy of a chain listens.
-const SECOND_PROXY_IP: Ipv4Addr = Ipv4Addr::new(127, 77, 254, 1);
 
 const INSTALLED_PROXY: RealProxy = RealProxy {
     is_selected,
     measure,
 };
-
-/// Returns the settings of the proxies of a cell, starting with the one next to the servers.
-fn list_proxies(cell: &Value) -> impl Iterator<Item = &Value> {
-    std::iter::once(cell).chain(cell.get("front"))
-}
 
 fn find_program(settings: &Value) -> &'static Program {
     Program::named(settings["proxy"].as_str().expect("a name"))
@@ -50,32 +43,19 @@ fn is_selected(name: &str, cell: &Value) -> bool {
     let Ok(real) = std::env::var("LBSIM_REAL") else {
         return false;
     };
-    list_proxies(cell).any(|it| it["proxy"].as_str() == Some(&real)) && is_named(name)
+    cell["proxy"].as_str() == Some(&real) && is_named(name)
 }
 
-/// Returns the processes of a cell that listen on `address` and forward to `servers`.
-fn configure(cell: Cell<'_>, address: SocketAddrV4, servers: &[Upstream]) -> Vec<Proxy> {
-    let configure_one = |settings: &Value, address, servers: &[Upstream]| {
-        let mut merged = Table::new();
-        for layer in find_usual(cell.file, settings)
-            .into_iter()
-            .chain([settings])
-        {
-            merged.extend(layer.as_table().expect("a table").clone());
-        }
-        find_program(settings).configure(&merged, address, servers)
-    };
-    let Some(front) = cell.settings.get("front") else {
-        return vec![configure_one(cell.settings, address, servers)];
-    };
-    let second = Upstream {
-        address: SocketAddrV4::new(SECOND_PROXY_IP, address.port()),
-        weight: 1.0,
-    };
-    vec![
-        configure_one(cell.settings, second.address, servers),
-        configure_one(front, address, &[second]),
-    ]
+/// Returns the process of a cell that listens on `address` and forwards to `servers`.
+fn configure(cell: Cell<'_>, address: SocketAddrV4, servers: &[Upstream]) -> Proxy {
+    let mut merged = Table::new();
+    for layer in find_usual(cell.file, cell.settings)
+        .into_iter()
+        .chain([cell.settings])
+    {
+        merged.extend(layer.as_table().expect("a table").clone());
+    }
+    find_program(cell.settings).configure(&merged, address, servers)
 }
 
 /// Runs a cell once on the real proxy, prints the metrics as a CSV row, and returns them. A metric
@@ -94,12 +74,8 @@ fn measure(
         return vec![f64::NAN; metrics.len()];
     }
     let mut scenario = scenario.clone();
-    if let Some(behind) = scenario.dependencies.pop() {
-        scenario.servers = behind.scenario.servers;
-        scenario.faults = behind.scenario.faults;
-    }
     // The scenario models each thread of the proxy as a load balancer, but only one process runs.
-    if cell.settings.get("threads").is_some() || cell.settings.get("front").is_some() {
+    if cell.settings.get("threads").is_some() {
         scenario.nodes.count = 1;
     }
     let launch = |address, addresses: &[SocketAddrV4]| {
@@ -123,13 +99,11 @@ fn measure(
     let values: Vec<f64> = metrics.iter().map(compute).collect();
     let round = |value: &f64| ((value * 1e3).round() / 1e3).to_string();
     let row: Vec<String> = values.iter().map(round).collect();
-    let describe = |it: &Program| format!("{} {}", it.title(), it.query_version().expect(label));
-    let programs = list_proxies(cell.settings).map(find_program);
-    let versions: Vec<String> = programs.map(describe).collect();
     println!(
-        "{label},{},{}  # requests came {:.1} ms late",
+        "{label},{},{} {}  # requests came {:.1} ms late",
         row.join(","),
-        versions.join(" behind "),
+        program.title(),
+        program.query_version().expect(label),
         run.send_lag_p99_ms()
     );
     values
@@ -234,12 +208,6 @@ fn failure_counts_match_the_installed_proxy() {
 #[ignore = "needs the proxy that LBSIM_REAL names"]
 fn failure_tests_match_the_installed_proxy() {
     recorded_cells::check_failure_tests(Some(&INSTALLED_PROXY));
-}
-
-#[test]
-#[ignore = "needs the proxy that LBSIM_REAL names"]
-fn proxy_chains_match_the_installed_proxy() {
-    recorded_cells::check_proxy_chains(Some(&INSTALLED_PROXY));
 }
 
 #[test]

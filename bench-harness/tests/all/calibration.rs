@@ -18,11 +18,6 @@ fn failure_tests_match_real_proxies() {
 }
 
 #[test]
-fn proxy_chains_match_real_proxies() {
-    recorded_cells::check_proxy_chains(None);
-}
-
-#[test]
 fn retries_and_ejections_match_real_proxies() {
     error_handling::check_file(None, "error_handling");
 }

@@ -12,7 +12,6 @@ mod recorded_cells;
 mod scale;
 mod selftest;
 mod serf;
-mod service_graph;
 mod validation;
 
 /// The root directory of the repository.

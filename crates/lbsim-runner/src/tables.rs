@@ -25,7 +25,6 @@ use sim_core::metrics::columns::{
     DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PERIOD_COLUMNS, PartColumn,
     SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
 };
-use sim_core::metrics::edges::EdgeMetric;
 use sim_core::metrics::results::{MetricIndex, latency_quantiles};
 use sim_core::model::result::RunResult;
 use sim_core::util::statistics::Interval;
@@ -115,13 +114,6 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     ];
     if results.points.iter().any(|point| point.baseline.is_some()) {
         files.push(("paired.csv", Box::new(write_paired_csv)));
-    }
-    if results
-        .points
-        .iter()
-        .any(|point| !point.study.dependencies.is_empty())
-    {
-        files.push(("edges.csv", Box::new(write_edges_csv)));
     }
     if results.entry.is_some() {
         files.extend(league::files());
@@ -306,31 +298,6 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
             let mut cells = vec![point.policy.clone(), quantile.to_string()];
             cells.extend(estimate_cells(Some(estimate), false));
             cells.push(estimate.is_lower_bound.to_string());
-            table.write_row(number, &cells)?;
-        }
-    }
-    table.csv.flush()
-}
-
-/// Writes `edges.csv`: one row per point and edge, with estimates and their confidence intervals.
-fn write_edges_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let mut names = column_names(&POINT_KEYS[..IDENTIFYING_KEYS], &[], &[]);
-    names.extend(["caller", "callee"].map(str::to_owned));
-    for metric in EdgeMetric::ALL {
-        names.extend(POINT_SUFFIXES.map(|suffix| format!("{}{}", metric.name(), suffix.name)));
-    }
-    let mut table = Table::new(results, &names, out)?;
-    for (number, point) in results.points.iter().enumerate() {
-        for (index, edge) in point.study.edges().iter().enumerate() {
-            let mut cells = identifying_cells(point);
-            let name = |service| point.study.service_name(service).to_owned();
-            cells.extend([edge.caller, edge.callee].map(name));
-            for metric in EdgeMetric::ALL {
-                cells.extend(estimate_cells(
-                    point.edge_estimate(index, metric),
-                    metric.is_share(),
-                ));
-            }
             table.write_row(number, &cells)?;
         }
     }

@@ -1,7 +1,7 @@
 //! Checks that every repository file that a Markdown file names exists.
 //!
 //! A link must resolve relative to its document. A path in text or code may be shortened to its
-//! last components: `engine/tiers.rs` names `sim-core/src/engine/tiers.rs`.
+//! last components: `engine/spawn.rs` names `sim-core/src/engine/spawn.rs`.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +22,6 @@ const EXTERNAL: &[&str] = &[
     "router_args.py",
     // Files that lbsim writes.
     "decisions.csv",
-    "edges.csv",
     "events.csv",
     "periods.csv",
     "quantiles.csv",
@@ -49,7 +48,6 @@ const EXTERNAL: &[&str] = &[
     "requests.csv",
     "scenario.toml",
     "shop.toml",
-    "tiers.toml",
     "web.toml",
     // Files of other projects.
     "doc/configuration.txt",

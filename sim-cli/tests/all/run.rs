@@ -180,52 +180,6 @@ fn the_exit_code_identifies_the_kind_of_failure() {
     insta::assert_snapshot!("failed_expectations", stdout);
 }
 
-#[test]
-fn the_calls_between_services_are_in_json_csv_and_html() {
-    let sandbox = Sandbox::with_files(&[(
-        "graph.toml",
-        "name = 'graph'
-         duration = '4s'
-         replications = 1
-         policy = 'random'
-         workload.arrivals.poisson.rate = '50/s'
-         servers = [{ calls = [{ to = 'db', each = 3 }, { to = 'ads', optional = true }] }]
-         dependency.db.servers = [{ concurrency = 8, service_time.constant.mean = '1ms' }]
-         dependency.ads.servers = [{ concurrency = 8, service_time.constant.mean = '1ms' }]
-         dependency.ads.faults = [{ at = '0s', fail_fast.servers = '100%' }]",
-    )]);
-    let json = sandbox.stdout("run graph.toml --json --out out");
-    let json: Value = serde_json::from_str(&json).expect("JSON");
-    let table = sandbox.read("out/edges.csv");
-    let rows: Result<Vec<BTreeMap<String, String>>, _> = csv::Reader::from_reader(table.as_bytes())
-        .deserialize()
-        .collect();
-    let rows = rows.expect("CSV");
-    assert_eq!(rows.len(), 2);
-    for (index, (callee, calls, error_rate)) in [("db", 3.0, 0.0), ("ads", 1.0, 1.0)]
-        .into_iter()
-        .enumerate()
-    {
-        let (edge, row) = (&json["edges"][index], &rows[index]);
-        assert_eq!([&row["caller"], &row["callee"]], ["front", callee]);
-        assert_eq!(edge["callee"], callee);
-        assert_eq!(edge["optional"], callee == "ads");
-        for (metric, expected) in [("calls_per_request", calls), ("error_rate", error_rate)] {
-            let value: f64 = row[metric].parse().expect("a number");
-            assert_eq!(edge["metrics"][metric]["mean"], value);
-            assert!(
-                (value - expected).abs() < 0.05,
-                "{metric} of {callee}: {value}"
-            );
-        }
-    }
-    assert!(
-        sandbox
-            .read("out/report.html")
-            .contains("front -&gt; ads (optional)")
-    );
-}
-
 /// All requests go to the first of two servers, which always has two of them.
 #[test]
 fn the_log_has_the_believed_and_the_true_load() {

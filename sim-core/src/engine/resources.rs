@@ -2,7 +2,7 @@
 //!
 //! | Resource         | Contents                                        | Written by             |
 //! |------------------|-------------------------------------------------|------------------------|
-//! | [`RunParams`]    | parameters of the run and the fault schedule    | autoscalers only       |
+//! | [`RunParams`]    | parameters of the run and the fault schedule    | no system              |
 //! | [`Clock`]        | the tick, and when each schedule is due again   | nearly every system    |
 //! | [`Workers`]      | per-task buffers, and attempts in transit       | systems that send them |
 //! | [`Links`]        | active network partitions                       | `node_faults`          |
@@ -10,7 +10,7 @@
 //! | [`Subscriptions`]| the receivers of heartbeats                     | `gossip`, `node_faults`|
 //! | [`Registry`]     | the state of a central registry                 | `registry`             |
 //! | [`ActualState`]  | which servers are up, to measure detection time | `health`               |
-//! | [`ServerFaults`] | autoscalers, and the next planned server change | `server_faults`        |
+//! | [`ServerFaults`] | the next planned server change                  | `server_faults`        |
 //! | [`LastServers`]  | the session cookies of the clients              | `sessions`             |
 //! | [`OracleState`]  | what the oracle last told the nodes             | `oracle`               |
 //! | `EventLoop`      | the event loop's progress, in a small fleet     | `event_loop`           |
@@ -21,7 +21,6 @@
 
 use bevy_ecs::prelude::*;
 
-use super::autoscale::Autoscaler;
 use super::components::NodeCounters;
 pub(crate) use super::parallelism::Parallelism;
 pub use super::recorders::Recorders;
@@ -48,7 +47,7 @@ pub(crate) struct DueSchedules {
     pub(crate) control: bool,
     /// Whether the request schedule runs.
     pub(crate) requests: bool,
-    /// Whether the run has ended. The tick is then simulated only in a tier that another one calls.
+    /// Whether the run has ended.
     pub(crate) is_finished: bool,
 }
 
@@ -186,10 +185,8 @@ impl Clock {
 pub(crate) struct Workers(pub Vec<WorkerBuffers>);
 
 /// The state of the `server_faults` system.
-#[derive(Resource, Debug)]
+#[derive(Resource, Debug, Default)]
 pub(crate) struct ServerFaults {
-    /// One for each server group that scales automatically.
-    pub(crate) autoscalers: Vec<Autoscaler>,
     /// The index of the next server change in the fault schedule.
     pub(crate) next_change: usize,
 }

@@ -35,11 +35,6 @@ impl WorkFormat {
         sample_ns(bits)
     }
 
-    /// Returns whether servers receive a service time, which many attempts can have in common.
-    pub(crate) const fn is_service_time(self) -> bool {
-        matches!(self, Self::Traced | Self::TimedByNode)
-    }
-
     /// Returns the work of a retry or hedge whose service time is independent of the
     /// `earlier_attempts`. It is a hash, so retries do not affect other requests. A traced service
     /// time and a key are the same on every attempt.

@@ -92,14 +92,13 @@ impl LowerBound {
 /// from its service time distribution.
 fn is_bounded(scenario: &Scenario) -> bool {
     let (workload, attempts) = (&scenario.workload, &scenario.workload.attempts);
-    let is_fleet_fixed = scenario.faults.is_empty() && !scenario.is_autoscaled();
+    let is_fleet_fixed = scenario.faults.is_empty();
     let is_load_known = !matches!(workload.arrivals, Arrivals::Trace(_))
         && scenario.closed_loops().all(|clients| clients.is_none());
     // A second attempt can be shorter than a slow first one.
     let redraws_slow_attempts =
         attempts.hedge.is_some() || attempts.retries.attempt_timeout_ns.is_some();
-    let has_plain_service = scenario.dependencies.is_empty() && !scenario.has_cache();
-    is_fleet_fixed && is_load_known && !redraws_slow_attempts && has_plain_service
+    is_fleet_fixed && is_load_known && !redraws_slow_attempts && !scenario.has_cache()
 }
 
 /// The servers of a scenario under the best possible routing.

@@ -5,7 +5,6 @@
 //! latency before it starts.
 
 pub mod columns;
-pub mod edges;
 pub mod incident;
 mod lower_bound;
 pub mod memory;

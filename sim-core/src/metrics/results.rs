@@ -5,7 +5,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::columns::{Distribution, METRICS, Metric, MetricId, MetricRef};
-use super::edges::EdgeMetrics;
 use super::incident::{RecoveryEstimate, errors_go_on};
 use super::run_length::{BatchMeans, count_service_times};
 use super::stability::QueueGrowth;
@@ -53,8 +52,8 @@ pub struct RunMetrics {
     pub metrics: Arc<[Option<f64>]>,
     /// The histogram of each kind of duration that has percentiles. See [`Self::latency`].
     pub histograms: [PackedHistogram; Distribution::ALL.len()],
-    /// How the latency of the front tier varied during the run, which shows whether the run is too
-    /// short. `None` if that does not apply.
+    /// How the latency varied during the run, which shows whether the run is too short. `None` if
+    /// that does not apply.
     pub batches: Option<BatchMeans>,
     /// The length of the measurement window in mean service times. `None` if a run cannot be too short.
     pub service_times: Option<f64>,
@@ -62,16 +61,12 @@ pub struct RunMetrics {
     pub growth: QueueGrowth,
     /// The measurements of the incident, if the run has one.
     pub incident: Option<Arc<IncidentResult>>,
-    /// The metrics of each dependency in scenario order, followed by those of each request kind.
-    #[serde(rename = "behind")]
-    pub scoped: Vec<Self>,
-    /// The metrics of each edge, in the order of [`Scenario::edges`]. Only the front tier has them.
-    #[serde(default)]
-    pub edges: Vec<EdgeMetrics>,
+    /// The metrics of each request kind.
+    pub kinds: Vec<Self>,
 }
 
 impl RunMetrics {
-    /// Computes all metrics of a run, including those of its dependencies and request kinds.
+    /// Computes all metrics of a run, including those of its request kinds.
     pub fn from_result(scenario: &Scenario, result: &RunResult) -> Self {
         let value = |metric: &Metric, result: &RunResult| {
             metric
@@ -79,14 +74,6 @@ impl RunMetrics {
                 .filter(|value| value.is_finite())
         };
         let metrics = METRICS.iter().map(|metric| value(metric, result)).collect();
-        let dependencies = result.dependencies.iter().enumerate();
-        let batches = BatchMeans::from_result(scenario, result);
-        let service_times = count_service_times(scenario, result);
-        let dependencies = dependencies.map(|(index, result)| Self {
-            batches,
-            service_times,
-            ..Self::from_result(&scenario.dependency_scenario(index), result)
-        });
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
             let KindResult {
                 measured,
@@ -117,12 +104,11 @@ impl RunMetrics {
         Self {
             metrics,
             histograms: Distribution::ALL.map(|kind| kind.pack(result)),
-            batches,
-            service_times,
+            batches: BatchMeans::from_result(scenario, result),
+            service_times: count_service_times(scenario, result),
             growth: QueueGrowth::from_result(scenario, result),
             incident: result.incident.clone().map(Arc::new),
-            scoped: dependencies.chain(kinds).collect(),
-            edges: EdgeMetrics::from_result(scenario, result),
+            kinds: kinds.collect(),
         }
     }
 
@@ -140,7 +126,7 @@ impl RunMetrics {
         }
     }
 
-    /// Returns the value of a metric of the front tier, or `None` if it is unknown.
+    /// Returns the value of a metric, or `None` if it is unknown.
     pub fn value(&self, id: MetricId) -> Option<f64> {
         if let Some(index) = id.index() {
             return self.metrics[index];
@@ -165,7 +151,7 @@ impl RunMetrics {
     }
 
     fn scope(&self, scope: Option<usize>) -> &Self {
-        scope.map_or(self, |index| &self.scoped[index])
+        scope.map_or(self, |index| &self.kinds[index])
     }
 
     fn is_censored(&self, id: MetricId) -> bool {
@@ -202,20 +188,19 @@ impl RunMetrics {
 /// it was resolved.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct MetricIndex {
-    /// Index of the dependency or request kind, or `None` for the front tier.
+    /// Index of the request kind, or `None` for all requests.
     scope: Option<usize>,
     metric: MetricId,
 }
 
 impl MetricIndex {
-    /// Locates a metric that a user named, such as `utilization`, `database.utilization` or
-    /// `export.success_rate`.
+    /// Locates a metric that a user named, such as `utilization` or `export.success_rate`.
     pub fn from_name(scenario: &Scenario, name: &str) -> Option<Self> {
         Self::resolve(scenario, MetricRef::parse(name)?)
     }
 
-    /// Locates a metric. Returns `None` if the scenario has no dependency or request kind with the
-    /// name of its scope, or if the metric is not recorded for request kinds.
+    /// Locates a metric. Returns `None` if the scenario has no request kind with the name of its
+    /// scope, or if the metric is not recorded for request kinds.
     pub fn resolve(scenario: &Scenario, metric: MetricRef<'_>) -> Option<Self> {
         let MetricRef { id, scope } = metric;
         let Some(scope) = scope else {
@@ -224,15 +209,10 @@ impl MetricIndex {
                 metric: id,
             });
         };
-        let kind = scenario.kind_names().position(|kind| kind == scope);
+        let kind = scenario.kind_names().position(|kind| kind == scope)?;
         let is_per_kind = id.index().is_none_or(|index| index < KIND_METRICS);
-        let scope = match scenario.dependency_index(scope) {
-            Some(dependency) => dependency,
-            None if is_per_kind => scenario.dependencies.len() + kind?,
-            None => return None,
-        };
-        Some(Self {
-            scope: Some(scope),
+        is_per_kind.then_some(Self {
+            scope: Some(kind),
             metric: id,
         })
     }

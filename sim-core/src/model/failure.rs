@@ -32,24 +32,6 @@ settings! {
     }
 }
 
-/// Maps the outcome of a call to the status that an HTTP load balancer returns.
-///
-/// [`Status::Full`] is a 503: no server could take the call. An error response keeps its class,
-/// which `last_failure` gives. A call that got no response ends with a gateway error.
-pub(crate) const fn call_status(
-    outcome: RequestOutcome,
-    last_failure: Option<FailureKind>,
-) -> Status {
-    match (outcome, last_failure) {
-        (RequestOutcome::Ok, _) => Status::Ok,
-        (RequestOutcome::Full | RequestOutcome::Refused | RequestOutcome::Rejected, _) => {
-            Status::Full
-        }
-        (RequestOutcome::Failed, Some(FailureKind::Failed)) => Status::Failed,
-        _ => Status::GatewayError,
-    }
-}
-
 impl ErrorClass {
     /// Returns the status of a response with an error of this class.
     pub const fn status(self) -> Status {

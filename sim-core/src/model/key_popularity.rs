@@ -76,27 +76,9 @@ impl Popularity {
         }
     }
 
-    /// Estimates the long-run miss ratio of an LRU cache that holds `size` keys. If entries
-    /// expire, `expiry` has their time to live and the time to fetch one again, both as numbers of
-    /// requests for any key.
-    ///
-    /// Eviction follows the approximation of Che, Tung and Wang ("Hierarchical web caching
-    /// systems", 2002). Each key gets the higher of its miss ratios from eviction and from expiry.
-    pub(crate) fn lru_miss_ratio(&self, size: f64, expiry: Option<(f64, f64)>) -> f64 {
-        let (classes, residence) = (self.classes(), self.lru_residence(size));
-        let misses = classes.iter().map(|&(keys, share)| {
-            let evicted = residence.map_or(0.0, |requests| libm::exp(-share * requests));
-            let expired = expiry.map_or(0.0, |(ttl, fetch)| {
-                (1.0 + share * fetch) / (1.0 + share * (fetch + ttl))
-            });
-            keys * share * evicted.max(expired)
-        });
-        misses.sum::<f64>().min(1.0)
-    }
-
     /// Returns the number of requests after which an LRU cache of `size` keys evicts a key that
     /// they do not use. That many requests have `size` distinct keys. Returns `None` if all keys
-    /// fit.
+    /// fit. This is the approximation of Che, Tung and Wang ("Hierarchical web caching systems", 2002).
     pub(crate) fn lru_residence(&self, size: f64) -> Option<f64> {
         if size >= self.count() as f64 {
             return None;

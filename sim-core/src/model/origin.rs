@@ -1,4 +1,4 @@
-//! Who sent a request: an anonymous client, a session, a closed-loop client or a calling server.
+//! Who sent a request: an anonymous client, a session or a closed-loop client.
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,8 +15,6 @@ pub(crate) enum Origin {
         /// Its current session, which is the default one if the workload has no sessions.
         session: Session,
     },
-    /// A server of another service, which waits for the outcome.
-    Caller(CallerId),
 }
 
 impl Origin {
@@ -25,7 +23,7 @@ impl Origin {
     pub(crate) fn session(self) -> Session {
         match self {
             Self::Session(session) | Self::Client { session, .. } => session,
-            Self::Anonymous | Self::Caller(_) => Session::default(),
+            Self::Anonymous => Session::default(),
         }
     }
 
@@ -35,14 +33,6 @@ impl Origin {
         match self {
             Self::Client { number, .. } => Some(number),
             _ => None,
-        }
-    }
-
-    /// Returns the ID of the request's call or session. It stands in for a missing key.
-    pub(crate) fn id(self) -> u64 {
-        match self {
-            Self::Caller(caller) => caller.id(),
-            _ => self.session().id(),
         }
     }
 }
@@ -60,22 +50,5 @@ impl Session {
     /// Returns an ID that is unique among all sessions of the run.
     pub(crate) const fn id(self) -> u64 {
         (self.generation as u64) << 32 | self.number as u64
-    }
-}
-
-/// Identifies a call to a dependency, so that its outcome or cancellation finds it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct CallerId {
-    /// The ID of the calling server. A called tier numbers the servers of all its callers
-    /// consecutively.
-    pub(crate) server: u32,
-    /// The number of calls that the server started before this one.
-    pub(crate) call: u32,
-}
-
-impl CallerId {
-    /// Returns an ID that is unique among all calls to one dependency.
-    pub(crate) const fn id(self) -> u64 {
-        (self.call as u64) << 32 | self.server as u64
     }
 }

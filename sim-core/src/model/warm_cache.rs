@@ -1,7 +1,7 @@
 //! The contents of a cache that has been in use for a long time before the run starts.
 //!
 //! Nothing is stored. Whether a key is still cached from before the run is a hash of the key, with
-//! the probability that [`Popularity::lru_miss_ratio`] assumes. A large cache therefore costs no
+//! the probability that follows from [`Popularity::lru_residence`]. A large cache therefore costs no
 //! time to fill, and the load balancers can route keys to any server.
 
 use super::key_popularity::Popularity;
@@ -23,37 +23,10 @@ pub(crate) struct SteadyCache {
 }
 
 impl SteadyCache {
-    /// Estimates the share of the requests that miss, if an expired key takes `fetch_ns` to fetch.
-    pub(crate) fn miss_ratio(&self, fetch_ns: f64) -> f64 {
-        let expiry = self
-            .ttl_requests()
-            .map(|ttl| (ttl, fetch_ns / 1e9 * self.per_s));
-        self.popularity.lru_miss_ratio(self.size_keys, expiry)
-    }
-
     /// Returns the time to live as a number of requests, if there is one and the rate is known.
     fn ttl_requests(&self) -> Option<f64> {
         let ttl_ns = self.ttl_ns.filter(|_| self.per_s > 0.0)?;
         Some(seconds(ttl_ns) * self.per_s)
-    }
-}
-
-/// The misses of one cache since time 0.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Misses {
-    /// Lookups that have missed.
-    pub(crate) count: u64,
-    /// Those whose key has been fetched and stored since.
-    pub(crate) stored: u64,
-}
-
-impl Misses {
-    /// Returns the share of the misses that have evicted an entry, or 1 if there are none.
-    fn stored_share(self) -> f64 {
-        match self.count {
-            0 => 1.0,
-            count => self.stored as f64 / count as f64,
-        }
     }
 }
 
@@ -76,19 +49,12 @@ impl InitialEntries {
     /// live. Returns `None` if there is no such entry at `at_ns`.
     ///
     /// It assumes that the key has not been requested since time 0. `seed` identifies the run and
-    /// the server. `misses` are those of that server, if their fetches can fail.
-    pub(crate) fn expiry_ns(
-        &self,
-        key: u64,
-        seed: u64,
-        at_ns: Nanos,
-        misses: Misses,
-    ) -> Option<Nanos> {
+    /// the server.
+    pub(crate) fn expiry_ns(&self, key: u64, seed: u64, at_ns: Nanos) -> Option<Nanos> {
         let (cache, bits) = (&self.cache, mix(seed ^ mix(key)));
         let (share, draw) = (cache.popularity.share_of_key(key), unit_interval(bits));
         // The key survives if its last request before time 0 is still within the residence time.
-        // Only a stored key evicts another, so entries do not age while fetches fail.
-        let elapsed = seconds(at_ns) * cache.per_s.max(0.0) * misses.stored_share();
+        let elapsed = seconds(at_ns) * cache.per_s.max(0.0);
         let survives = |residence: f64| draw < -libm::expm1(-share * (residence - elapsed));
         // After each expiry, the key is absent until its next request.
         let was_fresh = |ttl: f64| draw < share * ttl / (1.0 + share * ttl);

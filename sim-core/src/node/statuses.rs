@@ -138,20 +138,14 @@ impl NodeStatuses {
         self.next += 1;
         let at_ns = quantum * params.ticks.quantum_ns;
         let noticed_ns = at_ns.saturating_add(params.failover_delay_ns);
-        // A caller with a dedicated node, such as a sidecar, never fails over to another one.
-        let [lost_until_ns, available_ns] = if params.callers_share_nodes() {
-            [noticed_ns; 2]
-        } else {
-            [Nanos::MAX, at_ns]
-        };
         for node in planned.first..planned.end {
             let entry = &mut self.entries[node as usize];
             (entry.status, entry.effective_ns) = match planned.change {
-                NodeChange::Crash => (NodeStatus::Down, lost_until_ns),
+                NodeChange::Crash => (NodeStatus::Down, noticed_ns),
                 NodeChange::Leave => (NodeStatus::Leaving, at_ns),
                 NodeChange::Recover | NodeChange::Join => {
                     entry.incarnation += 1;
-                    (NodeStatus::Up, available_ns)
+                    (NodeStatus::Up, noticed_ns)
                 }
             };
             if let Err(index) = self.unavailable.binary_search(&node) {

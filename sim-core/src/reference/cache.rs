@@ -2,7 +2,6 @@
 
 use super::server::{Attempt, Server};
 use crate::config::params::server_behavior::CacheParams;
-use crate::model::warm_cache::Misses;
 use crate::util::rng::mix;
 use crate::util::time::{Nanos, round_to_u64};
 
@@ -13,7 +12,6 @@ pub(crate) struct Cache {
     entries: Vec<(u64, Nanos)>,
     /// Whether the entries from before the run are gone.
     was_emptied: bool,
-    misses: Misses,
 }
 
 impl Cache {
@@ -51,20 +49,16 @@ impl<'a> Server<'a> {
             && !self.cache.was_emptied
             && let Some(expiry_ns) = config
                 .initial
-                .and_then(|all| all.expiry_ns(key, seed, at_ns, self.cache.misses))
+                .and_then(|all| all.expiry_ns(key, seed, at_ns))
         {
             self.cache.put(key, expiry_ns, config.limits.size);
         }
         let is_hit = self.cache.expiry_ns(key, at_ns).is_some();
-        self.cache.misses.count += u64::from(!is_hit && config.fetches_by_call);
         if self.params.window().contains(&at_ns) {
             self.result.cache_requested += 1;
             self.result.cache_hits += u64::from(is_hit);
         }
-        let penalty = config.miss.as_ref();
-        let penalty_ns = penalty.map_or(0.0, |penalty| {
-            penalty.sample_ns(mix(!attempt.work.to_bits()))
-        });
+        let penalty_ns = config.miss.sample_ns(mix(!attempt.work.to_bits()));
         (!is_hit).then(|| round_to_u64(penalty_ns).expect("penalties are short"))
     }
 
@@ -74,12 +68,8 @@ impl<'a> Server<'a> {
             return;
         };
         let (key, ttl_ns) = (attempt.work.key(), config.limits.ttl_ns);
-        let is_renewed = attempt.is_miss || !config.fetches_by_call;
-        let renewed_ns = is_renewed.then(|| ttl_ns.map_or(Nanos::MAX, |ttl_ns| at_ns + ttl_ns));
-        let expiry_ns = self.cache.expiry_ns(key, at_ns).or(renewed_ns);
-        if let Some(expiry_ns) = expiry_ns.filter(|_| !attempt.has_failed_fetch) {
-            self.cache.misses.stored += u64::from(attempt.is_miss);
-            self.cache.put(key, expiry_ns, config.limits.size);
-        }
+        let renewed_ns = ttl_ns.map_or(Nanos::MAX, |ttl_ns| at_ns + ttl_ns);
+        let expiry_ns = self.cache.expiry_ns(key, at_ns).unwrap_or(renewed_ns);
+        self.cache.put(key, expiry_ns, config.limits.size);
     }
 }

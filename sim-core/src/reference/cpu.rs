@@ -100,7 +100,7 @@ impl Server<'_> {
     }
 
     /// Iterates over the start and the end of all slices up to `at_ns`.
-    pub(crate) fn slices_ns(&self, at_ns: Nanos) -> impl Iterator<Item = (Nanos, Nanos)> {
+    fn slices_ns(&self, at_ns: Nanos) -> impl Iterator<Item = (Nanos, Nanos)> {
         let current = self.cores.running.iter().map(move |slice| (slice.1, at_ns));
         current.chain(self.cores.past_slices_ns.iter().copied())
     }

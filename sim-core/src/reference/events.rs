@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use super::server::{Attempt, Check};
 use crate::messages::Status;
 use crate::model::arrivals::TraceRecord;
-use crate::model::origin::{CallerId, Origin};
-use crate::node::traffic::Arrival;
-use crate::server::event::calls::Call;
 use crate::util::time::Nanos;
 
 /// An event between two control steps.
@@ -15,7 +12,7 @@ use crate::util::time::Nanos;
 /// `number` identifies an attempt within its node. `request` is the number of the request's first
 /// attempt.
 pub(crate) enum Event {
-    /// A server finishes the local work of an attempt, or a time slice of it.
+    /// A server finishes an attempt, or a time slice of it.
     Completion { server: u32, admission: u64 },
     /// A new period of a server's CPU limit begins.
     NewQuota { server: u32 },
@@ -51,8 +48,6 @@ pub(crate) enum Event {
         request: u32,
         number: u32,
     },
-    /// A calling server stops waiting for its call.
-    CallerCanceled { caller: CallerId },
     /// A request reaches the time limit of a node's queue.
     QueueTimeout { node: u32, serial: u32 },
     /// A client request arrives. `record` is set if it comes from a trace.
@@ -60,10 +55,6 @@ pub(crate) enum Event {
         node: u32,
         record: Option<TraceRecord>,
     },
-    /// A call from a server of a calling fleet arrives.
-    Call { node: u32, arrival: Arrival },
-    /// The result of a call reaches the calling server.
-    CallEnded { caller: CallerId, status: Status },
 }
 
 /// Pending events. Simultaneous events are ordered by kind, then by their IDs, then by insertion.
@@ -71,8 +62,6 @@ pub(crate) enum Event {
 pub(crate) struct Events {
     pub(crate) now_ns: Nanos,
     pub(crate) queue: BTreeMap<(Nanos, [u32; 4], u64), Event>,
-    /// Calls and cancellations from servers, not yet delivered to the dependencies.
-    pub(crate) calls: Vec<Call>,
     /// Number of events added so far, used as the last tie-breaker.
     added: u64,
 }
@@ -82,9 +71,6 @@ impl Events {
     pub(crate) fn add(&mut self, at_ns: Nanos, event: Event) {
         let order = match event {
             Event::Completion { server, admission } => [0, server, 0, admission as u32],
-            Event::CallEnded { caller, status } => {
-                [0, caller.server, 1 + status as u32, caller.call]
-            }
             Event::NewQuota { server } => [0, server, u32::MAX, 0],
             Event::Attempt { server, attempt } => [1, server, attempt.node, attempt.number],
             Event::Cancel {
@@ -104,15 +90,8 @@ impl Events {
             Event::AttemptTimeout { node, number, .. } => [4, node, number, 0],
             Event::Retry { node, request } => [5, node, request, 0],
             Event::Hedge { node, number, .. } => [6, node, number, 0],
-            Event::CallerCanceled { caller } => [7, caller.call, caller.server, 0],
-            Event::QueueTimeout { node, serial } => [8, node, serial, 0],
-            Event::Arrival { node, .. } => [9, node, 0, 0],
-            Event::Call { node, arrival } => {
-                let Origin::Caller(caller) = arrival.origin else {
-                    unreachable!("a call has a caller");
-                };
-                [9, node, caller.server, caller.call]
-            }
+            Event::QueueTimeout { node, serial } => [7, node, serial, 0],
+            Event::Arrival { node, .. } => [8, node, 0, 0],
         };
         self.added += 1;
         self.queue.insert((at_ns, order, self.added), event);
@@ -129,13 +108,6 @@ impl Events {
             attempt.response_delay_ns,
             Event::Response { attempt, status },
         );
-    }
-
-    /// Returns the time of the next event, or `Nanos::MAX` if there is none.
-    pub(crate) fn next_ns(&self) -> Nanos {
-        self.queue
-            .first_key_value()
-            .map_or(Nanos::MAX, |((at_ns, ..), _)| *at_ns)
     }
 
     /// Removes the next event if it is before `end_ns`, and advances the clock to it.

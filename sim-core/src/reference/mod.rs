@@ -1,6 +1,6 @@
 //! The reference engine: a slow, simple implementation of the model that is used only in tests.
 //!
-//! It has one event queue per fleet, runs on one thread and uses plain loops. `tests.rs` checks
+//! It has one event queue, runs on one thread and uses plain loops. `tests.rs` checks
 //! that the real engine produces identical results.
 //!
 //! Event ordering, queues, requests, retries, timeouts and hedges are implemented independently
@@ -12,33 +12,28 @@
 //! The result digests and the event server model cover them.
 
 mod cache;
-mod calls;
 mod cpu;
 mod events;
-mod graph;
-mod multi_tier_tests;
 mod node;
 mod requests;
 mod server;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use self::events::{Event, Events};
 use self::node::Node;
 use self::requests::Request;
 use self::server::{Attempt, Server};
 use crate::config::Scenario;
-use crate::config::fault_schedule::{NodeChange, Planned, ServerChange};
+use crate::config::fault_schedule::NodeChange;
 use crate::config::params::RunParams;
-use crate::engine::autoscale::Autoscaler;
 use crate::engine::collect;
 use crate::engine::recorders::{NodeSample, Recorders};
 use crate::messages::Heartbeat;
 use crate::messages::REGISTRY_ID;
 use crate::model::arrivals::TraceRecord;
-use crate::model::result::{CallResult, RequestOutcome, RunResult};
+use crate::model::result::{RequestOutcome, RunResult};
 use crate::node::actual_state::ActualState;
 use crate::node::by_arrival::ByArrival;
 use crate::node::cluster::PeerContext;
@@ -58,7 +53,7 @@ use crate::util::ids::{NodeId, ServerId};
 use crate::util::period::Polls;
 use crate::util::time::Nanos;
 
-/// The simulation state of one fleet.
+/// The simulation state of a run.
 struct Reference<'a> {
     params: &'a RunParams,
     events: Events,
@@ -67,7 +62,6 @@ struct Reference<'a> {
     statuses: NodeStatuses,
     links: Links,
     actual: ActualState,
-    autoscalers: Vec<Autoscaler>,
     /// Heartbeats in transit, keyed by arrival quantum and receiving node.
     heartbeats: BTreeMap<(u64, u32), Vec<Heartbeat>>,
     /// Gossip messages in transit to each node, keyed by arrival quantum, sender and sequence
@@ -87,48 +81,20 @@ struct Reference<'a> {
     by_arrival: ByArrival,
 }
 
-/// Autoscaler decisions that are not yet part of a fleet's fault schedule.
-struct NewChanges {
-    /// Index of the fleet.
-    fleet: usize,
-    changes: Vec<Planned<ServerChange>>,
-}
-
 /// Runs the first policy of `scenario`. `trace` holds the arrivals if the scenario replays a trace.
 fn simulate(scenario: &Scenario, trace: &[TraceRecord]) -> RunResult {
-    let mut params_by_fleet = vec![RunParams::new(scenario, 0, 0)];
-    for (index, fleet) in scenario.dependencies.iter().enumerate() {
-        let params = RunParams::new(&scenario.dependency_scenario(index), 0, 0)
-            .called_by(fleet.callers.iter().map(|&caller| &params_by_fleet[caller]));
-        params_by_fleet.push(params);
-    }
-    // Whenever an autoscaler makes a new decision, the run restarts with that decision scheduled.
-    loop {
-        match try_run(&params_by_fleet, scenario, trace) {
-            Ok(result) => return result,
-            Err(NewChanges { fleet, changes }) => params_by_fleet[fleet].plan.add(changes),
+    let params = RunParams::new(scenario, 0, 0);
+    let mut reference = new_fleet(&params, scenario, trace);
+    let quantum_ns = params.ticks.quantum_ns;
+    let mut quantum = 0;
+    while !reference.is_over(quantum * quantum_ns) {
+        reference.control_step(quantum, quantum * quantum_ns);
+        quantum += 1;
+        while let Some(event) = reference.events.take_before(quantum * quantum_ns) {
+            reference.handle(event);
         }
     }
-}
-
-/// Runs all fleets to the end, or until an autoscaler makes a decision that is not yet scheduled.
-fn try_run(
-    params_by_fleet: &[RunParams],
-    scenario: &Scenario,
-    trace: &[TraceRecord],
-) -> Result<RunResult, NewChanges> {
-    let fleets = params_by_fleet.iter().map(|params| {
-        let is_front = params.callers.is_none();
-        new_fleet(params, scenario, if is_front { trace } else { &[] })
-    });
-    let mut fleets: Vec<Reference<'_>> = fleets.collect();
-    let end_ns = graph::run(&mut fleets, scenario)?;
-    let mut results = fleets.into_iter().map(|fleet| fleet.finish(end_ns));
-    let front = results.next().expect("every scenario has a front fleet");
-    Ok(RunResult {
-        dependencies: results.map(Arc::new).collect(),
-        ..front
-    })
+    reference.finish(quantum * quantum_ns)
 }
 
 /// Creates a fleet and schedules its first arrivals.
@@ -149,7 +115,6 @@ fn new_fleet<'a>(
         statuses,
         links: Links::default(),
         actual: ActualState::new(params),
-        autoscalers: Autoscaler::all(params),
         heartbeats: BTreeMap::new(),
         messages: vec![BTreeMap::new(); params.nodes as usize],
         subscriptions: Subscriptions::new(params),
@@ -204,14 +169,9 @@ impl Reference<'_> {
     }
 
     /// Runs everything that happens at the start of a quantum.
-    fn control_step(
-        &mut self,
-        quantum: u64,
-        at_ns: Nanos,
-    ) -> Result<(), Vec<Planned<ServerChange>>> {
+    fn control_step(&mut self, quantum: u64, at_ns: Nanos) {
         let params = self.params;
         self.events.now_ns = at_ns;
-        self.autoscale(quantum, at_ns)?;
         self.apply_server_faults(quantum);
         self.deliver_cookies();
         self.apply_node_faults(quantum);
@@ -237,31 +197,6 @@ impl Reference<'_> {
         self.observe(quantum, at_ns);
         for node in &mut self.nodes {
             node.serve_waiting(&mut self.events);
-        }
-        Ok(())
-    }
-
-    /// Advances the autoscalers that are due. Returns their unscheduled decisions as the error.
-    fn autoscale(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<ServerChange>>> {
-        let Self {
-            params,
-            servers,
-            autoscalers,
-            ..
-        } = self;
-        let due = autoscalers
-            .iter_mut()
-            .filter(|autoscaler| autoscaler.next_due() == quantum);
-        let mut changes: Vec<_> = due
-            .flat_map(|autoscaler| {
-                autoscaler.advance(quantum, |id| servers[id as usize].total_busy_ns(at_ns))
-            })
-            .collect();
-        changes.retain(|change| !params.plan.servers.contains(change));
-        if changes.is_empty() {
-            Ok(())
-        } else {
-            Err(changes)
         }
     }
 
@@ -629,19 +564,6 @@ impl Reference<'_> {
                 nodes[node as usize].time_out_queued(serial, events.now_ns);
             }
             Event::Arrival { node, record } => self.arrive(node, record),
-            Event::Call { node, arrival } => self.route(node, &arrival),
-            Event::CallEnded { caller, status } => {
-                let server = &mut servers[caller.server as usize];
-                if server.resumes_ns > events.now_ns {
-                    return events.add(server.resumes_ns, event);
-                }
-                server.on_call_ended(caller.call, status, events, &mut self.totals);
-            }
-            Event::CallerCanceled { caller } => {
-                for node in nodes {
-                    node.cancel_caller(caller, events);
-                }
-            }
         }
     }
 
@@ -684,7 +606,7 @@ impl Reference<'_> {
         }
     }
 
-    /// Ends the run and assembles the fleet's result.
+    /// Ends the run and assembles its result.
     fn finish(mut self, end_ns: Nanos) -> RunResult {
         self.record_latencies();
         let params = self.params;
@@ -705,10 +627,6 @@ impl Reference<'_> {
             .iter()
             .map(|server| server.result(end_ns))
             .collect();
-        result.callees = vec![CallResult::default(); params.callee_count];
-        for server in &self.servers {
-            server.add_calls_to(end_ns, &mut result.callees);
-        }
         result.latency = self.latency;
         self.nodes
             .iter_mut()

@@ -33,7 +33,7 @@ pub(crate) struct Request {
     /// The server that a pending retry is bound to. It counts toward that server's load meanwhile.
     pinned_server: Option<ServerId>,
     /// Kind and server of the most recent failed attempt.
-    pub(crate) last_failure: Option<(FailureKind, ServerId)>,
+    last_failure: Option<(FailureKind, ServerId)>,
     /// All attempts of the request, oldest first.
     sent: Vec<SentAttempt>,
 }
@@ -60,7 +60,7 @@ impl Request {
         } = *arrival;
         let work = params.work_with_key(work, key, origin);
         let key = if params.hashes_sessions {
-            origin.id()
+            origin.session().id()
         } else {
             key
         };
@@ -135,19 +135,7 @@ impl Node<'_> {
         let needs_handshake =
             self.connections
                 .connect(params, connection, server, at_ns, &mut self.counters);
-        let Request {
-            origin,
-            arrived_ns,
-            work,
-            ..
-        } = *self.request(request_id);
-        if let (Some(callers), Origin::Caller(caller)) = (&params.callers, origin)
-            && params.window().contains(&arrived_ns)
-            && !params.is_bad_request(work)
-        {
-            self.callers
-                .record(callers, caller.server, number == request_id);
-        }
+        let Request { origin, work, .. } = *self.request(request_id);
         if let (false, Some(sessions)) = (is_hedge, &mut self.sessions) {
             let session = origin.session();
             sessions.on_send(

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::cache::Cache;
-use super::calls::DependencyCalls;
 use super::cpu::Cores;
 use super::events::{Event, Events};
 use crate::config::fault_schedule::{CrashMode, ServerChange};
@@ -49,10 +48,6 @@ pub(crate) struct Attempt {
     pub(crate) rest_ns: Nanos,
     /// Time spent waiting for a core.
     pub(crate) core_wait_ns: Nanos,
-    /// Whether its key was not in the cache.
-    pub(crate) is_miss: bool,
-    /// Whether one of its `on_miss` calls has failed.
-    pub(crate) has_failed_fetch: bool,
     /// The load report in its response.
     pub(crate) report: Option<ResponseReport>,
 }
@@ -73,7 +68,6 @@ pub(crate) struct Server<'a> {
     pub(crate) group: &'a GroupParams,
     pub(crate) active: Vec<Attempt>,
     pub(crate) waiting: VecDeque<Attempt>,
-    pub(crate) dependency_calls: DependencyCalls,
     pub(crate) cores: Cores,
     pub(crate) cache: Cache,
     /// Queued health checks, each with the admission number of the last attempt ahead of it.
@@ -100,9 +94,6 @@ pub(crate) struct Server<'a> {
     fail_stream: SimRng,
     response_stream: SimRng,
     latency: LatencyEwma,
-    /// Total busy time of all slots since the start of the run, excluding attempts still in
-    /// service.
-    total_busy_ns: Nanos,
     pub(crate) result: ServerResult,
     heartbeat_stream: SimRng,
     /// Exact due time of the next heartbeat, and the quantum in which it is sent.
@@ -132,7 +123,6 @@ impl<'a> Server<'a> {
             group,
             active: Vec::new(),
             waiting: VecDeque::new(),
-            dependency_calls: DependencyCalls::default(),
             cores: Cores::default(),
             cache: Cache::default(),
             checks: Vec::new(),
@@ -152,7 +142,6 @@ impl<'a> Server<'a> {
             fail_stream: params.server_stream(Purpose::ServerFault, id),
             response_stream: params.server_stream(Purpose::NetworkBack, id),
             latency: LatencyEwma::default(),
-            total_busy_ns: 0,
             result: ServerResult::default(),
             heartbeat_stream,
             heartbeat_due: (due_ns, quantum_after(&params.ticks, due_ns, 0)),
@@ -168,7 +157,7 @@ impl<'a> Server<'a> {
 
     /// Returns the number of attempts that occupy a slot or are queued.
     pub(crate) fn load(&self) -> u32 {
-        (self.occupied_slots() + self.waiting.len()) as u32
+        (self.active.len() + self.waiting.len()) as u32
     }
 
     /// Queues an attempt, or fails it immediately.
@@ -283,7 +272,7 @@ impl<'a> Server<'a> {
             .waiting
             .front()
             .map_or(u64::MAX, |attempt| attempt.admission);
-        if self.occupied_slots() < self.slots as usize {
+        if self.active.len() < self.slots as usize {
             let checks = std::mem::take(&mut self.checks).into_iter();
             let (ahead, others) = checks.partition(|&(before, _)| before < first);
             self.checks = others;
@@ -296,7 +285,7 @@ impl<'a> Server<'a> {
     /// Starts waiting attempts while there are free slots.
     fn start_waiting(&mut self, events: &mut Events) {
         self.respond_to_queued_checks(events);
-        while self.occupied_slots() < self.slots as usize
+        while self.active.len() < self.slots as usize
             && let Some(attempt) = self.waiting.pop_front()
         {
             let Attempt {
@@ -316,7 +305,6 @@ impl<'a> Server<'a> {
                 started_ns: events.now_ns,
                 cpu_ns,
                 rest_ns: service_ns - cpu_ns,
-                is_miss: penalty_ns.is_some(),
                 ..attempt
             });
             if cpu_ns > 0 {
@@ -343,24 +331,18 @@ impl<'a> Server<'a> {
         );
     }
 
-    /// Returns the number of occupied slots: attempts in service plus attempts blocked on calls.
-    fn occupied_slots(&self) -> usize {
-        self.active.len() + self.dependency_calls.callers.len()
-    }
-
     fn end_service(&mut self, at_ns: Nanos, index: usize) -> Attempt {
         let attempt = self.active.remove(index);
         self.leave_cores(attempt.admission, at_ns);
         let served_ns = window_overlap_ns(self.params, attempt.started_ns, at_ns);
         self.result.busy_ns += u128::from(served_ns);
-        self.total_busy_ns += at_ns - attempt.started_ns;
         Attempt {
             served_ns,
             ..attempt
         }
     }
 
-    /// Completes an attempt's local work, unless it was lost in a crash or canceled.
+    /// Completes an attempt and responds, unless it was lost in a crash or canceled.
     pub(crate) fn complete(
         &mut self,
         admission: u64,
@@ -381,17 +363,6 @@ impl<'a> Server<'a> {
             return;
         }
         let attempt = self.end_service(events.now_ns, index);
-        self.start_calls(attempt, events, totals);
-    }
-
-    /// Responds to an attempt that has left its slot.
-    pub(crate) fn respond(
-        &mut self,
-        attempt: Attempt,
-        status: Status,
-        events: &mut Events,
-        totals: &mut ServiceTotals,
-    ) {
         let at_ns = events.now_ns;
         let Attempt {
             arrived_ns,
@@ -399,9 +370,7 @@ impl<'a> Server<'a> {
             ..
         } = attempt;
         self.result.completed += 1;
-        if status == Status::Ok {
-            self.store(&attempt, at_ns);
-        }
+        self.store(&attempt, at_ns);
         self.latency.observe(at_ns, (at_ns - arrived_ns) as f32);
         totals.record(
             self.params,
@@ -410,7 +379,7 @@ impl<'a> Server<'a> {
             at_ns,
         );
         self.start_waiting(events);
-        self.send_response(attempt, status, events);
+        self.send_response(attempt, Status::Ok, events);
     }
 
     /// Sends a response, with a load report if the scenario has `heartbeat.piggyback`. A paused
@@ -434,10 +403,6 @@ impl<'a> Server<'a> {
             self.result.cancelled_ns += self.end_service(events.now_ns, index).served_ns;
             self.start_slices(events);
         }
-        for attempt in self.remove_callers(&matches, events) {
-            self.result.cancelled_ns += attempt.served_ns;
-        }
-        self.send_queued_calls(events);
         self.result.cancelled += u64::from(before - self.load());
         self.start_waiting(events);
     }
@@ -506,8 +471,6 @@ impl<'a> Server<'a> {
                     lost.push(self.end_service(events.now_ns, 0));
                 }
                 self.cores.charged_ns = 0;
-                lost.extend(self.remove_callers(&|_| true, events));
-                self.cancel_calls(&|_| true, events);
                 lost.extend(self.waiting.drain(..));
                 for attempt in lost.into_iter().filter(|_| !silent) {
                     events.respond(attempt, Status::Lost);
@@ -522,21 +485,9 @@ impl<'a> Server<'a> {
         self.start_waiting(events);
     }
 
-    /// Returns the total busy time of all slots since the start of the run, or `None` if the server
-    /// has crashed. With `cores`, it is the CPU time per core.
-    pub(crate) fn total_busy_ns(&self, at_ns: Nanos) -> Option<Nanos> {
-        let in_service = self.active.iter().map(|attempt| at_ns - attempt.started_ns);
-        let is_up = self.is_absent || self.crash_mode.is_none();
-        if let Some(cpu) = self.cpu() {
-            let lengths_ns = self.slices_ns(at_ns).map(|(start, end)| end - start);
-            return is_up.then(|| cpu.elapsed_ns(lengths_ns.sum()));
-        }
-        is_up.then(|| self.total_busy_ns + in_service.sum::<Nanos>())
-    }
-
     pub(crate) fn snapshot(&self, at_ns: Nanos) -> ServerSnapshot {
         ServerSnapshot {
-            active: self.occupied_slots() as u32,
+            active: self.active.len() as u32,
             waiting: self.waiting.len() as u32,
             capacity: self.slots,
             lifecycle: self.lifecycle,
@@ -610,13 +561,9 @@ impl<'a> Server<'a> {
             .iter()
             .map(|a| window_overlap_ns(self.params, a.started_ns, end_ns));
         ServerResult {
-            active: self.occupied_slots() as u64,
+            active: self.active.len() as u64,
             waiting: self.waiting.len() as u64,
-            busy_ns: self.result.busy_ns
-                + served_ns
-                    .chain(self.waited_ns(end_ns))
-                    .map(u128::from)
-                    .sum::<u128>(),
+            busy_ns: self.result.busy_ns + served_ns.map(u128::from).sum::<u128>(),
             cpu_busy_ns: self.cpu_busy_ns(end_ns),
             ..self.result.clone()
         }

@@ -7,7 +7,6 @@
 //!
 //! `LBSIM_CAMPAIGN=1` runs ten times as many scenarios.
 
-use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use rayon::prelude::*;
@@ -16,7 +15,7 @@ use serde::Deserialize;
 use super::simulate as simulate_reference;
 use crate::config::POLICIES;
 use crate::config::params::RunParams;
-use crate::config::params::engine_choice::{LoopNeeds, TierSetup, choose_request_loops};
+use crate::config::params::engine_choice::{LoopNeeds, choose_request_loop};
 use crate::config::{Arrivals, PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::metrics::results::RunMetrics;
@@ -34,6 +33,8 @@ struct Fragments {
     service_times: Vec<String>,
     /// Used in two of seven scenarios. The shortest mean in `service_times` is 2 ms.
     cpus: Vec<String>,
+    /// Tried in one of eight scenarios.
+    caches: Vec<String>,
     /// Policies with non-default parameters.
     tuned_policies: Vec<String>,
     /// Used in one quarter of the scenarios.
@@ -69,6 +70,21 @@ fn parse(text: &str) -> Option<Scenario> {
     Scenario::parse(text, &[], &|file| Err(format!("no file {file}"))).ok()
 }
 
+/// Gives the servers a cache, and the requests keys. A cache does not allow a rate in percent, so
+/// 70% becomes 700/s.
+fn add_cache(text: &str, cache: &str) -> String {
+    let lines = text.lines().map(|line| {
+        if line.starts_with("workload.arrivals") {
+            line.replace("%'", "0/s'") + "\n"
+        } else {
+            let keys =
+                format!("cache = {{ {cache}, miss_penalty.constant.mean = '1ms' }}, backlog");
+            line.replace("backlog", &keys) + "\n"
+        }
+    });
+    lines.collect::<String>() + "workload.keys.zipf = { count = 20, exponent = 0.8 }\n"
+}
+
 /// Returns the entries of a fragment that is a list of faults.
 fn faults_of(fragment: &str) -> Option<&str> {
     fragment.strip_prefix(FAULTS)?.strip_suffix(']')
@@ -83,7 +99,7 @@ fn extend(text: &str, fragment: &str) -> String {
 }
 
 /// Generates a random valid scenario, and returns its TOML text and its parsed form.
-pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
+fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
     // The reference engine supports neither load signals nor request keys.
     let is_supported = |name: &&str| {
         let needs = PolicyConfig::named(name).expect("a policy").requirements();
@@ -114,11 +130,6 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         )
     };
     let mut servers = [group("a"), group("b")].join(", ");
-    if seed % 8 == 3 {
-        let scaled = "{ autoscale = { target = '40%', min = 1, max = 12, start = '8ms', every = '10ms', \
-                      tolerance = 0.3, down_after = '25ms' },";
-        servers = servers.replacen('{', scaled, 1);
-    }
     if seed % 5 == 2 {
         servers = servers.replace("backlog", "handshake = '3ms', backlog");
     }
@@ -149,6 +160,15 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         text += "faults = [{ at = '50ms', for = '30ms', spike.factor = 5 }]\n";
     }
     let mut scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
+    if seed % 8 == 3 {
+        let cached = add_cache(
+            &text,
+            &FRAGMENTS.caches[seed as usize / 8 % FRAGMENTS.caches.len()],
+        );
+        if let Some(parsed) = parse(&cached) {
+            (text, scenario) = (cached, parsed);
+        }
+    }
     for setting in &FRAGMENTS.optional {
         // A third of the scenarios use few features, so that the fast path is covered
         // too.
@@ -160,12 +180,19 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
             (text, scenario) = (extended, parsed);
         }
     }
+    if scenario.has_cache() {
+        text = extend(
+            &text,
+            "faults = [{ at = '90ms', flush_cache.servers = '0..1' }]",
+        );
+        scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
+    }
     (text, scenario)
 }
 
 /// Generates a trace if the scenario replays one. Requests arrive in bursts on tick boundaries,
 /// except for 10% that arrive between ticks.
-pub(crate) fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRecord> {
+fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRecord> {
     let Arrivals::Trace(config) = &scenario.workload.arrivals else {
         return Vec::new();
     };
@@ -194,7 +221,7 @@ pub(crate) fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRe
 }
 
 /// Returns one of four sets of engine options, none of which may change the result.
-pub(crate) fn options(variant: u64) -> Options {
+fn options(variant: u64) -> Options {
     match variant {
         0 => Options::default(),
         1 => Options {
@@ -215,7 +242,7 @@ pub(crate) fn options(variant: u64) -> Options {
 
 /// Describes the first line in which the debug output of two results differs. The description
 /// starts with the enclosing lines, each with its index within its parent.
-pub(crate) fn first_difference(expected: &RunResult, actual: &RunResult) -> String {
+fn first_difference(expected: &RunResult, actual: &RunResult) -> String {
     let [expected, actual] = [expected, actual].map(|result| format!("{result:#?}"));
     let mut path: Vec<(&str, u32)> = Vec::new();
     for (expected, actual) in expected.lines().zip(actual.lines()) {
@@ -282,10 +309,7 @@ const OCCURRENCES: &[Occurrence] = &[
         let opened: u64 = r.nodes.iter().map(|node| node.connections).sum();
         s.workload.attempts.connections.is_some_and(|c| opened > u64::from(c.per_node * s.nodes))
     }),
-    ("another number of servers", 20, |s, r| {
-        let sizes = r.series.iter().map(|bin| bin.servers);
-        !s.scaled.is_empty() && sizes.clone().min() < sizes.max()
-    }),
+    ("cache hit", 20, |_, r| r.servers.iter().any(|server| server.cache_hits > 0)),
     ("across zones", 30, |_, r| any_node(r, |node| node.cross_zone > 0)),
     ("concurrency limit reached", 10, |_, r| any_node(r, |node| node.over_limit > 0)),
     ("waits for a connection", 10, |s, r| s.health.max_connections.is_some() && any_node(r, |node| node.detection.queued > 0)),
@@ -295,12 +319,7 @@ const OCCURRENCES: &[Occurrence] = &[
 ];
 
 /// Asserts that both engines produce the same result for `scenario`, and returns that result.
-pub(super) fn assert_engines_agree(
-    seed: u64,
-    text: &str,
-    scenario: &Scenario,
-    rng: &mut SimRng,
-) -> RunResult {
+fn assert_engines_agree(seed: u64, text: &str, scenario: &Scenario, rng: &mut SimRng) -> RunResult {
     // A mean derived from a median is not a whole number of nanoseconds, so it does not round-trip.
     if !text.contains("median") {
         assert_round_trips(scenario);
@@ -329,20 +348,17 @@ fn compare(seed: u64) -> (String, Vec<bool>) {
     let mut rng = stream(seed, 0, Purpose::Policy, 0);
     let (text, scenario) = random_scenario(seed, &mut rng);
     let expected = assert_engines_agree(seed, &text, &scenario, &mut rng);
-    let mut tiers = [TierSetup {
-        params: RunParams::new(&scenario, 0, 0),
-        scenario: Cow::Owned(scenario),
-    }];
+    let mut params = RunParams::new(&scenario, 0, 0);
     let needs = LoopNeeds {
         batches: true,
         general_loop: false,
     };
-    choose_request_loops(&mut tiers, needs);
+    choose_request_loop(&scenario, &mut params, needs);
     (
         text,
         OCCURRENCES
             .iter()
-            .map(|(.., occurs)| occurs(&tiers[0].params, &expected))
+            .map(|(.., occurs)| occurs(&params, &expected))
             .collect(),
     )
 }

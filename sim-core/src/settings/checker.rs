@@ -35,7 +35,7 @@ pub(crate) struct Limits {
     pub(crate) nodes: u32,
     /// Number of servers at the start of the run.
     pub(crate) servers: u64,
-    /// Number of servers including those that faults and autoscalers can add.
+    /// Number of servers including those that faults add.
     pub(crate) max_servers: u64,
 }
 

@@ -15,16 +15,6 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ),
     ("policy.preset", "see policy.NAME"),
     (
-        "dependency.NAME",
-        "has the keys of a scenario: reference/multi_tier_tests.rs",
-    ),
-    ("servers.N.calls", "see dependency.NAME"),
-    (
-        "servers.N.cache.initial",
-        "see dependency.NAME; graphs.toml",
-    ),
-    ("faults.N.flush_cache", "see servers.N.cache.initial"),
-    (
         "workload.arrivals.trace",
         "the file is read outside the engine: trace tests",
     ),

@@ -22,7 +22,11 @@ fn scenario(lines: &str) -> Scenario {
 }
 
 fn trial_without_proxy(scenario: &Scenario) -> Trial<'static> {
-    Trial::new(scenario, &[], Box::new(|_, _| Vec::new()))
+    Trial::new(
+        scenario,
+        &[],
+        Box::new(|_, _| unreachable!("no proxy is started")),
+    )
 }
 
 fn trial(lines: &str) -> Trial<'static> {

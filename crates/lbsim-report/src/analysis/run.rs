@@ -85,10 +85,6 @@ pub fn healthy_ejections(point: &Point) -> Option<f64> {
         ref kind => kind.targets_nodes() || kind.affects_only_heartbeats(),
     };
     let are_healthy = study.faults.iter().enumerate().all(leaves_servers_healthy)
-        && study
-            .dependencies
-            .iter()
-            .all(|tier| tier.scenario.faults.is_empty())
         && point.mean(MetricId::OverloadCrashesTotal).unwrap_or(0.0) == 0.0;
     let ejections = point.mean(MetricId::EjectionsTotal)?;
     (are_healthy && ejections > 0.0).then_some(ejections)

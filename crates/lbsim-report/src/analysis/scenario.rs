@@ -129,7 +129,6 @@ pub fn with_trace_statistics(
             vec![ConfigError::from_cause("workload.arrivals.trace", cause)]
         };
         trace.rate = trace.rate.or(rate.map_err(unreadable)?);
-        study.update_dependency_load();
     }
     let error = AvailableMemory::now().and_then(|memory| study.check_fits(memory.total_bytes));
     error.map_or(Ok(study), |error| Err(vec![error]))

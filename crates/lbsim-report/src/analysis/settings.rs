@@ -6,8 +6,8 @@ use lbsim_runner::results::Results;
 use lbsim_runner::sweep::effects::UnreadKey;
 use serde::Serialize;
 use sim_core::config::{EjectionCap, OnNoServer, OutlierAction, PolicyConfig, Scenario, WhenFull};
+use sim_core::settings::Value;
 use sim_core::settings::toml_tree::format_key;
-use sim_core::settings::{Value, join};
 use sim_core::util::format::unique;
 
 use super::run::Warning;
@@ -37,22 +37,15 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
     let changes = &results.inputs.changes;
     let mut futile = Vec::new();
     for point in &results.points {
-        let front = point.study.resolved_for(point.policy_index);
-        if let Some(cause) = find_bypass(&front, point.config(), "") {
+        let scenario = point.study.resolved_for(point.policy_index);
+        if let Some(cause) = find_bypass(&scenario, point.config()) {
             add_bypass(&mut warnings, &point.policy, cause);
         }
-        for dependency in &point.study.dependencies {
-            let policy = &dependency.scenario.policies[0];
-            let path = join("dependency", &format_key(&dependency.name));
-            if let Some(cause) = find_bypass(&dependency.scenario.resolved_for(0), policy, &path) {
-                add_bypass(&mut warnings, policy.name(), cause);
-            }
-        }
         if changes.affects("outlier_detection") {
-            futile.extend(check_ejection(&front));
+            futile.extend(check_ejection(&scenario));
         }
         if changes.affects("subset") || changes.affects("design") {
-            futile.extend(check_subset(&front));
+            futile.extend(check_subset(&scenario));
         }
     }
     warnings.extend(unique(futile.into_iter()));
@@ -117,9 +110,8 @@ fn group_unread_keys(unread: &[UnreadKey]) -> Vec<Warning> {
     groups.into_iter().map(group).collect()
 }
 
-/// Returns why `policy` can exceed a limit of `scenario`, which has the settings of that policy. `path` is
-/// that of its service.
-fn find_bypass(scenario: &Scenario, policy: &PolicyConfig, path: &str) -> Option<LimitBypass> {
+/// Returns why `policy` can exceed a limit of `scenario`, which has the settings of that policy.
+fn find_bypass(scenario: &Scenario, policy: &PolicyConfig) -> Option<LimitBypass> {
     let has_limit = scenario
         .groups_by_id()
         .any(|(_, group)| group.limit.is_some());
@@ -131,9 +123,7 @@ fn find_bypass(scenario: &Scenario, policy: &PolicyConfig, path: &str) -> Option
         None => Some(LimitBypass::NoGate),
         Some(Value::Bool(false)) => {
             let key = format!("policy.{}.capacity_gate", format_key(policy.name()));
-            Some(LimitBypass::GateIsOff {
-                keys: vec![join(path, &key)],
-            })
+            Some(LimitBypass::GateIsOff { keys: vec![key] })
         }
         _ if scenario.health.on_no_server == OnNoServer::LeastBad => Some(LimitBypass::LeastBad),
         _ if scenario.workload.attempts.connections.is_some() => Some(LimitBypass::Connections),

@@ -1,6 +1,6 @@
 //! The events of a scenario in a report: their marks on the timeline, and their table.
 
-use crate::analysis::events::{Period, ServiceEvent};
+use crate::analysis::events::{FaultEvent, Period};
 use lbsim_runner::results::Point;
 use serde::Serialize;
 use sim_core::util::time::seconds;
@@ -20,13 +20,12 @@ pub(super) struct Mark {
 
 /// Returns the marks of the scenario whose policies are `points`, in time order.
 pub(super) fn marks(points: &[Point]) -> Vec<Mark> {
-    let events = ServiceEvent::all(&points[0].study);
+    let events = FaultEvent::all(&points[0].study);
     let (ends, starts): (Vec<_>, Vec<_>) = events.into_iter().partition(|it| it.event.is_end);
-    let mark = |start: &ServiceEvent| {
-        let fault = |it: &ServiceEvent| (it.service, it.event.fault);
-        let end = ends.iter().find(|end| fault(end) == fault(start));
+    let mark = |start: &FaultEvent| {
+        let end = ends.iter().find(|end| end.event.fault == start.event.fault);
         Mark {
-            text: events::describe(&points[0].study, start),
+            text: start.event.describe(&points[0].study),
             from_s: seconds(start.event.at_ns),
             to_s: end.map(|end| seconds(end.event.at_ns)),
         }

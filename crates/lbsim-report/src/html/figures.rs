@@ -101,8 +101,6 @@ struct Timeline<'c> {
     tile_s: f64,
     end_s: f64,
     warmup_s: f64,
-    /// Whether the fleet is autoscaled, so that the number of servers is worth showing.
-    is_scaled: bool,
 }
 
 #[derive(Serialize)]
@@ -117,8 +115,6 @@ struct Tile {
     p99_ms: f64,
     /// The error rate, from 0 to 1.
     failed: f64,
-    /// The highest number of servers.
-    servers: Option<u64>,
 }
 
 /// Renders a timeline that shows when requests were slow or failed, with one row of tiles per
@@ -151,7 +147,6 @@ pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String
         tile_s: bins_per_tile as f64 * bin_s,
         end_s: bins as f64 * bin_s,
         warmup_s: seconds(study.warmup_ns),
-        is_scaled: study.is_autoscaled(),
     };
     section("time", &timeline) + &events::section(&context.results.points)
 }
@@ -174,6 +169,5 @@ fn tile(point: &Point, first_bin: usize, bin_count: usize) -> Tile {
     Tile {
         p99_ms: p99_sum_ns / f64::max(weight, 1.0) / MILLISECOND as f64,
         failed: counts.error_rate(),
-        servers: bins().map(|bin| bin.servers).max(),
     }
 }

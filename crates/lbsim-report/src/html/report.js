@@ -145,7 +145,7 @@
     return marks;
   }
 
-  function drawTimeline(section, { rows, faults, tile_s, end_s, warmup_s, is_scaled }) {
+  function drawTimeline(section, { rows, faults, tile_s, end_s, warmup_s }) {
     const limits = latencyThresholds(rows),
       levels = [
         ...limits.map(ms => `up to ${formatDuration(ms)}`),
@@ -170,33 +170,21 @@
     return () => {
       svg.style.minWidth = `${Math.ceil(textWidth(texts))}px`;
       const chartWidth = svg.clientWidth,
-        left = textWidth(['servers', ...rows.map(({ policy }) => policy)]) + 14;
+        left = textWidth(rows.map(({ policy }) => policy)) + 14;
       const x = time_s => left + (chartWidth - left) * Math.min(1, time_s / end_s);
       const marks = placeMarks(faults, x, chartWidth),
         top = FAULT_HEIGHT * Math.max(0, ...marks.map(({ lane }) => lane + 1)) + 4,
-        height = is_scaled ? 2 * ROW_HEIGHT : ROW_HEIGHT,
-        baseline = top + height * rows.length;
+        baseline = top + ROW_HEIGHT * rows.length;
       const level = ({ p99_ms, failed }) =>
         failed > 0.01 ? 4 : limits.filter(limit => p99_ms > limit).length;
       const row = ({ policy, tiles }, index) => {
-        const y = top + height * index,
-          servers = tiles.map(({ servers }) => servers);
+        const y = top + ROW_HEIGHT * index;
         const tileEdge = number => x(number * tile_s);
         return html`<text x="0" y="${y + 17}">${policy}</text>${tiles.map(
           (tile, number) => html`
         <rect class="l${level(tile)}" x="${tileEdge(number) + 0.5}" y="${y + 2}" height="${ROW_HEIGHT - 4}"
           width="${Math.max(0.5, tileEdge(number + 1) - tileEdge(number) - 1)}"/>`,
-        )}
-        ${
-          is_scaled
-            ? html`<text x="0" y="${y + ROW_HEIGHT + 15}">servers</text>${servers.map(
-                (count, number) =>
-                  count === servers[number - 1]
-                    ? ''
-                    : html`<text x="${tileEdge(number)}" y="${y + ROW_HEIGHT + 15}">${count}</text>`,
-              )}`
-            : ''
-        }`;
+        )}`;
       };
       const markY = lane => top - 4 - FAULT_HEIGHT * lane;
       const frame = ({ from, to, lane }) =>
@@ -231,7 +219,7 @@
   }
 
   // The keyboard can scroll only what can get the focus.
-  for (const box of document.querySelectorAll('.scroll, .services, pre')) box.tabIndex = 0;
+  for (const box of document.querySelectorAll('.scroll, pre')) box.tabIndex = 0;
 
   // Each animation starts when it scrolls into view, at the time in its `data-from` attribute.
   for (const stage of document.querySelectorAll('.stage')) {

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::analysis::tiers::Calls;
 use lbsim_runner::json::to_value;
 use lbsim_runner::results::Point;
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::metrics::edges::EdgeMetric;
 use sim_core::metrics::incident::SloVerdict;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{LowerBound, METRICS, Metric};
@@ -33,48 +31,6 @@ pub struct PointJson {
     /// The lowest value that any policy can reach, by metric. Absent if no bound is known.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     lower_bound: BTreeMap<&'static str, f64>,
-    /// The results of each dependency, by name.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    dependencies: BTreeMap<String, Self>,
-    /// The calls between services. Only the front tier has them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    edges: Vec<EdgeJson>,
-}
-
-/// The metrics of the calls from one service to another.
-#[derive(Clone, Debug, Serialize)]
-struct EdgeJson {
-    caller: String,
-    callee: String,
-    /// Whether the caller ignores the failures of all these calls.
-    optional: bool,
-    metrics: BTreeMap<&'static str, MetricJson>,
-}
-
-impl EdgeJson {
-    fn new(calls: &Calls<'_>) -> Self {
-        let entry = |metric: EdgeMetric| {
-            use EdgeMetric as M;
-            let unit = match metric {
-                M::Calls => "calls",
-                M::CallsPerRequest | M::AttemptsPerCall => "ratio",
-                M::LatencyMsMean | M::LatencyMsP99 | M::PoolWaitMsMean => "ms",
-                M::ErrorRate
-                | M::PoolRejectedRate
-                | M::CanceledRate
-                | M::LoadShare
-                | M::RetryLoadShare => "share",
-            };
-            let json = MetricJson::new(unit, calls.estimate(metric));
-            (metric.name(), json)
-        };
-        Self {
-            caller: calls.caller().to_owned(),
-            callee: calls.callee().to_owned(),
-            optional: !calls.edge.is_required(),
-            metrics: EdgeMetric::ALL.map(entry).into(),
-        }
-    }
 }
 
 /// An estimate with its 95% confidence interval. Unknown values, such as the interval of a single
@@ -103,13 +59,12 @@ impl MetricJson {
 }
 
 impl PointJson {
-    /// Collects the given metrics of a point and of its dependencies.
+    /// Collects the given metrics of a point.
     pub fn new(point: &Point, metrics: &[&Metric]) -> Self {
         let entry = |&metric: &&Metric| {
             let json = MetricJson::new(metric.unit, point.estimate(metric));
             (metric.name, json)
         };
-        let dependencies = point.study.dependencies.iter().zip(point.dependencies());
         let bound = point.lower_bound();
         let bounded = |metric: &'static Metric| Some((metric.name, bound?.value_ms(metric)?));
         Self {
@@ -123,10 +78,6 @@ impl PointJson {
             duration_s: seconds(point.study.duration_ns),
             suggested_duration_s: point.suggested_duration_ns().map(seconds),
             metrics: metrics.iter().map(entry).collect(),
-            dependencies: dependencies
-                .map(|(dependency, point)| (dependency.name.clone(), Self::new(&point, metrics)))
-                .collect(),
-            edges: Calls::all(point).iter().map(EdgeJson::new).collect(),
         }
     }
 }

@@ -222,7 +222,7 @@ fn metrics() -> Value {
         let schema = json!({ "type": ["string", "number"], "description": metric.description });
         (metric.name.to_owned(), schema)
     });
-    // The name of a policy or a dependency can precede the metric, as a table or in a quoted key.
+    // The name of a policy or a request class can precede the metric, as a table or in a quoted key.
     json!({
         "type": "object",
         "properties": metrics.collect::<Map<_, _>>(),

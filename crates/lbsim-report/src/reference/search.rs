@@ -1,7 +1,6 @@
 //! Finds the entries of a reference list that match a word.
 
 use sim_core::config::policy_known_as;
-use sim_core::settings::overrides::split_without_entry_index;
 
 use super::terms::is_known_as;
 use super::{Example, Fault, Key, Metric, Policy};
@@ -58,14 +57,10 @@ entries!(Example.name, Policy.name, Fault.name, Metric.name);
 /// name, the tables whose description has the word come first: `ejection` finds `outlier_detection`.
 pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
     // A user's `servers.0.count` is listed as `servers.N.count`.
-    let segments =
-        split_without_entry_index(word)
-            .into_iter()
-            .enumerate()
-            .map(|(position, segment)| {
-                let is_index = position > 0 && segment.parse::<u32>().is_ok();
-                if is_index { "N" } else { segment }
-            });
+    let segments = word.split('.').enumerate().map(|(position, segment)| {
+        let is_index = position > 0 && segment.parse::<u32>().is_ok();
+        if is_index { "N" } else { segment }
+    });
     let path = segments.collect::<Vec<_>>().join(".").to_lowercase();
     let is_meant = |entry: &T| policy_known_as(word) == Some(entry.name());
     let is_in_name = |entry: &T| is_meant(entry) || entry.name().to_lowercase().contains(&path);

@@ -1,7 +1,7 @@
 //! Formats the table of a scenario with faults: the results of each period between them.
 
 use crate::analysis::comparison::Reading;
-use crate::analysis::events::{Period, PeriodSummary, ServiceEvent};
+use crate::analysis::events::{FaultEvent, Period, PeriodSummary};
 use lbsim_runner::results::Point;
 use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
@@ -63,10 +63,10 @@ fn is_lowest_p99_passed_over(summaries: &[PeriodSummary]) -> bool {
 
 /// Describes each fault of a period on one line, with the time until the load balancers noticed it.
 pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
-    let front = &points[0].study;
+    let scenario = &points[0].study;
     let mut lines = Vec::new();
     for fault in &period.faults {
-        let text = describe_fault(front, period, fault, front.window().start);
+        let text = describe_fault(scenario, period, fault, scenario.window().start);
         let times: Vec<_> = points.iter().map(|it| fault.known_to_all_s(it)).collect();
         if times.iter().all(|it| time(*it) == time(times[0])) {
             lines.push(
@@ -85,11 +85,13 @@ pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
 /// Describes each fault on one line, if all `points` have the same faults.
 pub fn describe_common_faults(points: &[Point]) -> Vec<String> {
     let describe = |point: &Point| {
-        let front = &point.study;
+        let scenario = &point.study;
         let mut lines = Vec::new();
-        for period in Period::all(front) {
+        for period in Period::all(scenario) {
             let starts = period.faults.iter().filter(|it| !it.event.is_end);
-            lines.extend(starts.map(|it| describe_fault(front, &period, it, front.window().start)));
+            lines.extend(
+                starts.map(|it| describe_fault(scenario, &period, it, scenario.window().start)),
+            );
         }
         lines
     };
@@ -108,24 +110,15 @@ fn describe_notice(seconds: Option<f64>) -> Option<String> {
     })
 }
 
-/// Describes an event in a few words, after the name of its service if that is a dependency.
-pub fn describe(front: &Scenario, ServiceEvent { service, event, .. }: &ServiceEvent) -> String {
-    let text = event.describe(front.service(*service));
-    match service {
-        0 => text,
-        _ => format!("[{}] {text}", front.service_name(*service)),
-    }
-}
-
 /// Describes a fault with its length, and with its start unless that is `shown_start_ns`.
 fn describe_fault(
-    front: &Scenario,
+    scenario: &Scenario,
     period: &Period,
-    start: &ServiceEvent,
+    start: &FaultEvent,
     shown_start_ns: Nanos,
 ) -> String {
-    let mut text = describe(front, start);
-    let fault = &front.service(start.service).faults[start.event.fault];
+    let mut text = start.event.describe(scenario);
+    let fault = &scenario.faults[start.event.fault];
     if start.event.is_end {
         return format!("{text} at {} s", rounded_seconds(start.event.at_ns));
     }
@@ -146,10 +139,10 @@ fn rounded_seconds(ns: Nanos) -> f64 {
 }
 
 /// Returns the cells that name a period.
-fn label(period: &Period, front: &Scenario) -> [String; 2] {
+fn label(period: &Period, scenario: &Scenario) -> [String; 2] {
     let faults = period.faults.iter();
     let mut lines: Vec<_> = faults
-        .map(|it| describe_fault(front, period, it, period.time_ns.start))
+        .map(|it| describe_fault(scenario, period, it, period.time_ns.start))
         .collect();
     if lines.is_empty() {
         lines.push("none yet".to_owned());

@@ -110,8 +110,7 @@ pub(super) fn describe_earlier_misses(grid: &Grid<'_>) -> Option<String> {
 pub(super) fn describe_unmeasured_faults(grid: &Grid<'_>) -> Option<String> {
     let names = name_points(grid, |point| {
         let study = &point.study;
-        let services = (0..study.service_count()).map(|number| study.service(number));
-        let mut faults = services.flat_map(|service| &service.faults);
+        let mut faults = study.faults.iter();
         faults.any(|fault| (1..study.warmup_ns).contains(&fault.at_ns))
     })?;
     Some(state_for(

@@ -1,7 +1,6 @@
 //! The names of axes, of their values and of policy parameters in tables and figures.
 
 use crate::analysis::comparison::{Dimension, Grid};
-use crate::analysis::dependencies::fault_name;
 use lbsim_runner::results::Point;
 use lbsim_runner::sweep::file::FAULTS;
 use lbsim_runner::sweep::values::parse_value;
@@ -64,7 +63,7 @@ pub fn point(grid: &Grid<'_>, dimensions: &[&Dimension<'_>], point: &Point) -> S
 
 /// Returns the kind of each fault of a scenario.
 pub fn fault_kinds(scenario: &Scenario) -> Vec<String> {
-    let names = scenario.faults.iter().map(fault_name);
+    let names = scenario.faults.iter().map(Fault::option_name);
     names.map(str::to_owned).collect()
 }
 

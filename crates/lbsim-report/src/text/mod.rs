@@ -12,7 +12,5 @@ pub(crate) mod lower_bound;
 pub mod results_table;
 pub mod run;
 pub mod scenario;
-pub mod services;
 pub mod settings;
 pub mod sweep;
-pub mod tiers;

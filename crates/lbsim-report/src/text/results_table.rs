@@ -150,7 +150,7 @@ fn describe_short_runs(points: &[&Point]) -> Option<String> {
     marked.retain(|point| is_too_short(point));
     let is_at_capacity = |point: &&Point| {
         let study = &point.study;
-        !study.is_autoscaled() && study.offered_per_s() >= Some(study.capacity_per_s())
+        study.offered_per_s() >= Some(study.capacity_per_s())
     };
     if !marked.is_empty() && marked.iter().all(is_at_capacity) {
         return Some(format!(
@@ -290,9 +290,11 @@ impl Builder<'_> {
             .dimensions()
             .any(|it| CapacityAxis::from_key(it.key).is_some());
         if varies_capacity && !is_incident && is_new(MetricId::Utilization.metric()) {
-            let cells = points
-                .iter()
-                .map(|point| highest_utilization(point).unwrap_or_default());
+            let cells = points.iter().map(|point| {
+                point
+                    .mean(MetricId::Utilization)
+                    .map_or_else(String::new, percentage)
+            });
             columns.push(Column::numbers("UTILIZATION", cells));
         }
         let errors = error_metric(grid);
@@ -722,20 +724,4 @@ pub(super) fn status(point: &Point) -> String {
         .chain(failed)
         .collect::<Vec<_>>()
         .join(", ")
-}
-
-/// Formats the utilization of the busiest tier: `98%`, or `98% (database)`.
-fn highest_utilization(point: &Point) -> Option<String> {
-    let tiers = point
-        .mean_by_tier(MetricId::Utilization)
-        .into_iter()
-        .enumerate();
-    let known = tiers.filter_map(|(tier, utilization)| Some((tier, utilization?)));
-    let (tier, utilization) = known.max_by(|(_, a), (_, b)| a.total_cmp(b))?;
-    let utilization = percentage(utilization);
-    // Tier 0 is the front tier, and the dependencies follow.
-    Some(match tier.checked_sub(1) {
-        Some(index) => format!("{utilization} ({})", point.study.dependencies[index].name),
-        None => utilization,
-    })
 }

@@ -19,7 +19,7 @@ use super::conclusion::conclude;
 use super::results_table::{MET_AGAIN, needs_recovery};
 use super::results_table::{ResultsTable, describe_run_lengths, status};
 use super::sweep::describe_missed_failures;
-use super::{assertions, events, lower_bound, scenario, settings, tiers};
+use super::{assertions, events, lower_bound, scenario, settings};
 use crate::format::facts::Facts;
 use crate::format::number::{self, format_rounded_duration, percentage};
 use crate::format::table::{Column, Table};
@@ -91,14 +91,10 @@ impl RunScreen<'_> {
             tail = (tail.rows("Status", per_policy(points, |it| Some(status(it)))))
                 .rows("SLO", per_policy(points, describe_slo));
         }
-        for table in tiers::tables(results) {
-            let _ = write!(text, "\n{}", table.into_text());
-        }
         if self.is_verbose {
             let _ = write!(text, "\n{}", metric_table(results));
             legend.push(lower_bound::LEGEND.to_owned());
         }
-        legend.extend((!scenario.dependencies.is_empty()).then(|| tiers::LEGEND.to_owned()));
         text += format::footnotes(&legend).trim_start();
         if self.is_verbose {
             let latencies: Vec<_> = points
@@ -175,7 +171,6 @@ pub fn notes(results: &Results, skipped: &[SkippedLines]) -> Facts {
         .rows("Health", health.map(|it| per_policy(points, it)).concat())
         .rows("Members", per_policy(points, describe_false_suspicions))
         .rows("Sessions", per_policy(points, describe_sticky_sessions))
-        .rows("Scaling", per_policy(points, describe_scaling))
         .rows("Warning", describe_warnings(results, skipped))
         .append(settings::notes(results, false))
 }
@@ -243,21 +238,6 @@ pub fn describe_session_moves(per_session: f64) -> Option<String> {
             format!("each session moves to another server {per_session:.1} times on average")
         }
     })
-}
-
-fn describe_scaling(point: &Point) -> Option<String> {
-    if !point.study.is_autoscaled() {
-        return None;
-    }
-    let peak = number::count(point.mean(MetricId::ServersMax)?);
-    let most = point.study.server_count();
-    let mut text = format!("the fleet peaks at {peak} of at most {most} servers.");
-    let shortage_s = point.mean(MetricId::OverloadedS)?;
-    if shortage_s > 0.0 {
-        let duration = format_rounded_duration(shortage_s * 1e9);
-        let _ = write!(text, " For {duration}, more work arrives than it can do.");
-    }
-    Some(text)
 }
 
 /// Describes everything that makes the results less trustworthy.

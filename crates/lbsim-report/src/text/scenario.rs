@@ -2,7 +2,6 @@
 
 use std::iter::once;
 
-use crate::analysis::dependencies::{CallWarning, is_unlimited_proxy};
 use lbsim_runner::results::Point;
 use lbsim_runner::study::Study;
 use sim_core::config::{
@@ -14,7 +13,6 @@ use sim_core::settings::one_of::SettingsEnum;
 use sim_core::util::format::unique;
 use sim_core::util::time::{Nanos, seconds};
 
-use super::{services, tiers};
 use crate::format::facts::Facts;
 use crate::format::join_truncated;
 use crate::format::number::{
@@ -30,8 +28,6 @@ const MAX_LINES: usize = 12;
 pub fn overview(study: &Study, size: &str) -> Facts {
     Facts::new()
         .row("Scenario", format!("{}: {size}", study.name))
-        .rows("Services", services::overview(study))
-        .rows("Capacity", services::describe_capacity(study))
         .rows("Load", describe_load_peaks(study))
         .rows("Warning", describe_mistakes(study))
 }
@@ -100,7 +96,7 @@ pub(super) fn common_groups(scenarios: &[&Scenario]) -> Option<String> {
 
 /// Describes the faults of a sweep. Returns no lines unless all its scenarios have the same.
 pub(crate) fn common_faults(scenarios: &[&Scenario]) -> Vec<String> {
-    truncate(common(scenarios, tiers::describe_faults).unwrap_or_default())
+    truncate(common(scenarios, Scenario::describe_faults).unwrap_or_default())
 }
 
 /// Returns a property of the scenarios if it is the same in all of them.
@@ -113,19 +109,13 @@ fn common<T: PartialEq>(scenarios: &[&Scenario], property: fn(&Scenario) -> T) -
 /// Lists the load balancers, the servers and the load, as far as the scenarios agree on them.
 fn describe_size(scenarios: &[&Scenario]) -> Vec<String> {
     let nodes = common(scenarios, |scenario| scenario.nodes.count);
-    let servers = common(scenarios, services::describe_size);
-    let dependencies = common(scenarios, |scenario| scenario.dependencies.len());
+    let servers = common(scenarios, Scenario::configured_count);
     let load = common(scenarios, |scenario| {
         (scenario.offered_per_s(), scenario.capacity_per_s())
     });
     let parts = [
         nodes.map(|nodes| pluralize(nodes.into(), "load balancer")),
-        servers,
-        dependencies.and_then(|count| match count {
-            0 => None,
-            1 => Some("1 dependency".to_owned()),
-            _ => Some(format!("{count} dependencies")),
-        }),
+        servers.map(|servers| pluralize(servers.into(), "server")),
         match load {
             _ if scenarios.iter().any(|it| count_clients(it) > 0) => {
                 common(scenarios, describe_mean_load)
@@ -157,12 +147,7 @@ pub fn summary(study: &Study) -> Facts {
     let round_trip = duration(study.network.round_trip_ns().round() as Nanos);
     let network =
         format!("{round_trip} round trip between load balancer and server (`network.node_server`)");
-    // The concurrency and the service time of a proxy say nothing about the system.
-    let groups = study
-        .servers
-        .iter()
-        .enumerate()
-        .filter(|_| !is_unlimited_proxy(study));
+    let groups = study.servers.iter().enumerate();
     let groups = groups.flat_map(|(index, group)| describe_group(study, index, group));
     let load = once(describe_mean_load(study)).chain(describe_load_peaks(study));
     let policy_names: Vec<&str> = policies.iter().map(PolicyConfig::name).collect();
@@ -172,7 +157,6 @@ pub fn summary(study: &Study) -> Facts {
         .row("Fleet", describe_fleet(study))
         .rows("Servers", truncate(groups))
         .rows("Zones", truncate(describe_zones(study)))
-        .rows("Services", services::summary(study))
         .row("Network", network)
         .rows("Load", load)
         .rows(
@@ -192,7 +176,7 @@ pub fn summary(study: &Study) -> Facts {
     let [tick, quantum] = [engine.tick_ns, engine.quantum_ns].map(duration);
     let bounds = study.expect.len() as u64;
     facts
-        .rows("Faults", truncate(tiers::describe_faults(study)))
+        .rows("Faults", truncate(study.describe_faults()))
         .rows("Warning", describe_mistakes(study))
         .rows("Runs", runs)
         .rows(
@@ -215,12 +199,11 @@ fn has_plain_policy(scenario: &Scenario) -> bool {
 }
 
 fn describe_fleet(scenario: &Scenario) -> String {
-    let capacity = services::describe_capacity(scenario);
     format!(
         "{}, {}, capacity {}",
         pluralize(scenario.nodes.count.into(), "load balancer"),
-        services::describe_size(scenario),
-        capacity.unwrap_or_else(|| number::rate(scenario.capacity_per_s()))
+        pluralize(scenario.configured_count().into(), "server"),
+        number::rate(scenario.capacity_per_s())
     )
 }
 
@@ -242,10 +225,10 @@ fn describe_mean_load(scenario: &Scenario) -> String {
 
 fn describe_rate(scenario: &Scenario, rate: f64) -> String {
     let share = rate / scenario.capacity_per_s();
-    let capacity = match share >= 1.0 {
-        _ if scenario.is_autoscaled() => "initial capacity",
-        true if scenario.has_cache() => "capacity without cache-aware routing",
-        _ => "capacity",
+    let capacity = if share >= 1.0 && scenario.has_cache() {
+        "capacity without cache-aware routing"
+    } else {
+        "capacity"
     };
     format!(
         "{} ({} of {capacity})",
@@ -359,28 +342,11 @@ fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> Vec
         pluralize(group.count.into(), "server"),
         group_digits(group.concurrency.into())
     );
-    let autoscaling = group.autoscale.map(|autoscale| {
-        let resource = if group.behavior.cores.is_some() {
-            "CPU utilization"
-        } else {
-            "utilization"
-        };
-        let (max, target) = (autoscale.max, autoscale.target_percent);
-        format!("autoscales up to {max} servers, with a target of {target}% {resource}")
-    });
     let cache = group.behavior.cache.as_ref().map(|cache| {
-        let penalty = cache
-            .miss_penalty
-            .as_ref()
-            .map_or_else(String::new, |penalty| {
-                format!(
-                    ", miss penalty {}",
-                    format_rounded_duration(penalty.mean_ns())
-                )
-            });
         format!(
-            "cache size {}{penalty}; the capacity above assumes random routing",
-            cache.size
+            "cache size {}, miss penalty {}; the capacity above assumes random routing",
+            cache.size,
+            format_rounded_duration(cache.miss_penalty.mean_ns())
         )
     });
     let handshake = group
@@ -388,7 +354,7 @@ fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> Vec
         .map(|ns| format!("connection handshake {}", duration(ns)));
     let details = describe_speed(scenario, group).into_iter();
     let details = details.chain(describe_cpu(scenario, group));
-    let details = details.chain(autoscaling).chain(cache).chain(handshake);
+    let details = details.chain(cache).chain(handshake);
     once(size)
         .chain(details.map(|line| format!("  {line}")))
         .collect()
@@ -413,9 +379,6 @@ fn describe_cpu(scenario: &Scenario, group: &ServerGroup) -> Option<String> {
 fn describe_speed(scenario: &Scenario, group: &ServerGroup) -> Vec<String> {
     let mean = format_rounded_duration(group.service_time.mean_ns() / group.speed);
     let latencies = scenario.unqueued_latencies(group);
-    if latencies.is_some() && !group.behavior.calls.is_empty() {
-        return vec![format!("mean service time {mean}, without its calls")];
-    }
     let quantile = |q| {
         Some(format_rounded_duration(
             latencies.as_ref()?.quantile_ns(q)? as f64
@@ -541,8 +504,6 @@ pub fn describe_mistakes(scenario: &Scenario) -> Vec<String> {
             "Heartbeat faults have no effect on {proxies}, because real proxies use no heartbeats."
         ));
     }
-    let warnings = CallWarning::all(scenario).into_iter();
-    lines.extend(warnings.map(|warning| services::explain_warning(&warning).join(" ")));
     lines
 }
 

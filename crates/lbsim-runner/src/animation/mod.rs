@@ -1,8 +1,7 @@
 //! Streams the state of all servers over time, which the web page plays as an animation.
 //!
 //! An animation has one **side** (a panel on the page) per policy. All sides get the same requests,
-//! those of the first replication. In a multi-tier system there is one side per tier instead, from
-//! front to back, and only the first policy is shown.
+//! those of the first replication.
 //!
 //! # Format
 //!
@@ -99,24 +98,13 @@ enum Trailer {
     Error(String),
 }
 
-/// Returns the number of runs in an animation: one per policy, or one for a multi-tier system.
-pub fn run_count(scenario: &Scenario) -> usize {
-    if scenario.dependencies.is_empty() {
-        scenario.policies.len()
-    } else {
-        1
-    }
-}
-
-/// Returns the scenario of each tier, from front to back.
-fn tiers(scenario: &Scenario) -> impl Iterator<Item = &Scenario> {
-    std::iter::once(scenario).chain(scenario.dependencies.iter().map(|fleet| &fleet.scenario))
-}
-
 /// Returns the simulated time per frame, which is a multiple of the quantum.
 fn frame_ns(scenario: &Scenario) -> Nanos {
-    let servers = tiers(scenario).map(Scenario::server_count).sum::<u32>();
-    let ms = if servers < MANY_SERVERS { 50 } else { 100 };
+    let ms = if scenario.server_count() < MANY_SERVERS {
+        50
+    } else {
+        100
+    };
     (ms * MILLISECOND).next_multiple_of(scenario.engine.quantum_ns)
 }
 
@@ -127,13 +115,9 @@ fn frame_count(scenario: &Scenario) -> u64 {
 /// Returns an error if the scenario has too many requests or frames to be animated.
 pub fn size_error(scenario: &Scenario) -> Option<ConfigError> {
     let duration_s = seconds(scenario.duration_ns);
-    let requests_per_s = tiers(scenario)
-        .filter_map(Scenario::offered_per_s)
-        .sum::<f64>();
-    let requests = requests_per_s * duration_s;
-    let frame_bytes =
-        |fleet: &Scenario| CLUSTER_BYTES + SERVER_BYTES * fleet.server_count() as usize;
-    let frame_bytes = tiers(scenario).map(frame_bytes).sum::<usize>() * run_count(scenario);
+    let requests = scenario.offered_per_s().unwrap_or(0.0) * duration_s;
+    let record_bytes = CLUSTER_BYTES + SERVER_BYTES * scenario.server_count() as usize;
+    let frame_bytes = record_bytes * scenario.policies.len();
     let bytes = frame_count(scenario) as f64 * frame_bytes as f64;
     let allowed_fraction = (MAX_REQUESTS / requests).min(MAX_BYTES / bytes);
     let error = ConfigError::new("duration", "is too long to animate");
@@ -158,7 +142,6 @@ pub fn write(
     let timeline = Timeline {
         frame_ns: frame_ns(animation.study),
         frames: frame_count(animation.study),
-        runs: run_count(animation.study),
     };
     let header = Header::new(animation.study, animation.toml, timeline);
     out.write_all(json::to_line(&header).as_bytes())?;
@@ -167,7 +150,7 @@ pub fn write(
         * if animation.only_policy.is_some() {
             1
         } else {
-            run_count(animation.study)
+            animation.study.policies.len()
         };
     let (mut written, mut number) = (Ok(()), 0);
     let mut write = |frame: Vec<u8>| {
@@ -208,7 +191,7 @@ fn simulate_all(
     sink: &mut RecordSink<'_>,
 ) -> Vec<RunOutcome> {
     thread::scope(|scope| {
-        let runs = (0..run_count(animation.study)).map(|policy| {
+        let runs = (0..animation.study.policies.len()).map(|policy| {
             let (sender, frames) = sync_channel(MAX_RECORDS_AHEAD);
             let mut send = move |frame| sender.send(frame).is_ok();
             (
@@ -235,7 +218,7 @@ fn simulate(
 ) -> RunOutcome {
     let Animation { study, traces, .. } = *animation;
     let job = Job::estimate(study);
-    let max_threads = (executor.threads / run_count(study)).max(1);
+    let max_threads = (executor.threads / study.policies.len()).max(1);
     let threads = ((job.cost_ns / WORK_PER_THREAD_NS) as usize).clamp(1, max_threads);
     let interval_ns = frame_ns(study);
     let mut send_all =
@@ -351,7 +334,7 @@ mod tests {
             toml: "",
             traces: &|_| Err("no trace".into()),
             only_policy: None,
-            summarize: |point| point.mean_by_tier(MetricId::Arrived).into(),
+            summarize: |point| point.mean(MetricId::Arrived).into(),
         }
     }
 
@@ -371,52 +354,6 @@ mod tests {
             lines > 2 && serial.len() > frames * 2 * SERVER_BYTES * 12,
             "{lines} {frames}"
         );
-    }
-
-    #[test]
-    fn each_tier_is_a_side_with_its_own_servers() {
-        let toml = "name = 'chain'
-            duration = '2s'
-            warmup = '0s'
-            policy = ['round_robin', 'random']
-            servers = [{ count = 2, calls = 'database' }]
-            workload = { arrivals.poisson.rate = '200/s', retries.max = 1 }
-            [dependency.database]
-            policy = 'least_connections'
-            servers = [{ count = 5, concurrency = 2, service_time.constant.mean = '10ms' }]
-            faults = [{ at = '1s', fail_fast = { servers = '0..5' } }]";
-        let study = Study::parse(toml, &[], &|_| unreachable!()).expect("valid");
-        let mut bytes = Vec::new();
-        write(&animation(&study), &Executor::new(Some(2)), &mut bytes).expect("written");
-        let (header, mut rest) =
-            bytes.split_at(bytes.iter().position(|b| *b == b'\n').expect("a line"));
-        let header: Value = serde_json::from_slice(header).expect("JSON");
-        rest = &rest[1..];
-        let sides = header["sides"].as_array().expect("sides");
-        let fleets = sides
-            .iter()
-            .map(|side| (&side["fleet"]["name"], &side["policy"]));
-        let fleets = fleets
-            .map(|(name, policy)| format!("{name} {policy}"))
-            .collect::<Vec<_>>();
-        assert_eq!(
-            fleets,
-            [
-                r#""front" "round_robin""#,
-                r#""database" "least_connections""#
-            ]
-        );
-        assert_eq!(sides[1]["fleet"]["events"][0]["kind"], "fail_fast");
-        let mut arrived = [0, 0];
-        for frame in 0..2 * frame_count(&study) as usize {
-            let number = |at: usize| u32::from_le_bytes(rest[at..][..4].try_into().expect("four"));
-            arrived[frame % 2] += number(20);
-            rest = &rest[4 + number(0) as usize..];
-        }
-        let last: Value = serde_json::from_slice(rest).expect("JSON");
-        let totals = [0, 1].map(|tier| last["sides"][0][tier].as_f64());
-        assert_eq!(arrived.map(|count| Some(f64::from(count))), totals);
-        assert!(arrived[1] > arrived[0] * 5 / 4, "{arrived:?}");
     }
 
     /// A slow client that accepts two writes and then disconnects.

@@ -15,7 +15,7 @@ pub use generator::{Fleet, generate};
 
 /// The version of the suite: its fleets, seeds, rivals and scoring. Only results of the same version
 /// are comparable, so a change to any of them needs a new one.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 
 /// The number of fleets in a standard run. With all rivals, they take two to three minutes on two cores.
 const SIZE: u32 = 150;

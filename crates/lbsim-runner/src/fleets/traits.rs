@@ -39,8 +39,6 @@ weighted! {
         Slowdown: 2,
         /// Workers with a cache, whose misses take longer.
         Cache: 1,
-        /// Threads that wait for a shared database, through a small connection pool.
-        Database: 2,
     }
 }
 
@@ -177,7 +175,7 @@ weighted! {
     /// The one fault or change during the run. A fault affects a tenth of the servers, and at
     /// least one.
     Event {
-        /// There is no fault, deployment or autoscaling.
+        /// There is no fault or deployment.
         None: 24,
         /// Servers take 3 to 50 times as long.
         Slow: 3,
@@ -203,8 +201,6 @@ weighted! {
         RollingRestart: 3,
         /// Servers are added, and others are removed later.
         Replace: 2,
-        /// The traffic doubles, and an autoscaler adds servers.
-        Autoscale: 3,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use sim_core::config::POLICIES;
 use sim_core::config::keys::reference;
-use sim_core::settings::overrides::{is_entry_index, split_key};
+use sim_core::settings::overrides::split_key;
 use sim_core::settings::prelude::*;
 
 use crate::study::Study;
@@ -15,13 +15,7 @@ pub static KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Study>);
 /// Returns whether a scenario can have a key with the segments of a path such as `servers.0.speed`.
 ///
 /// Any path is accepted below a key whose children are not listed in [`KEYS`].
-fn is_known_key(segments: &[&str]) -> bool {
-    let kept = (0..segments.len()).filter(|&depth| !is_entry_index(segments, depth));
-    let parts: Vec<&str> = kept.map(|depth| segments[depth]).collect();
-    let parts = match &parts[..] {
-        ["dependency", _, rest @ ..] => rest,
-        all => all,
-    };
+fn is_known_key(parts: &[&str]) -> bool {
     let matches = |(part, listed): (&&str, &str)| {
         *part == listed || listed == "NAME" || listed == "N" && part.parse::<usize>().is_ok()
     };
@@ -45,11 +39,7 @@ pub fn is_declared(path: &str) -> bool {
         return false;
     };
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    let in_service = match &segments[..] {
-        ["dependency", _, rest @ ..] => rest,
-        all => all,
-    };
-    match in_service {
+    match &segments[..] {
         ["policy", _, key @ ..] => {
             let has_key = |(name, _): &(&str, _)| is_known_key(&[&["policy", name], key].concat());
             is_known_key(key) || POLICIES.iter().any(has_key)
@@ -57,7 +47,7 @@ pub fn is_declared(path: &str) -> bool {
         ["faults", _, "add", key @ ..] if is_known_key(&[&["servers", "0"], key].concat()) => true,
         // The keys of these tables are names of metrics.
         ["expect" | "slo", ..] => true,
-        _ => is_known_key(in_service),
+        _ => is_known_key(&segments),
     }
 }
 

@@ -9,11 +9,7 @@ use super::{Table, column_names, number_cell};
 use crate::results::Results;
 
 /// The columns of `events.csv` that say what happened.
-pub const EVENT_KEYS: [KeyColumn; 4] = [
-    KeyColumn {
-        name: "service",
-        meaning: "`front`, or the dependency that has the fault. The requests of a dependency are the calls to it.",
-    },
+pub const EVENT_KEYS: [KeyColumn; 3] = [
     KeyColumn {
         name: "fault",
         meaning: "The kind of fault.",
@@ -31,9 +27,7 @@ pub const EVENT_KEYS: [KeyColumn; 4] = [
 /// Returns whether any run has kept the results of an event.
 pub(super) fn are_recorded(results: &Results) -> bool {
     let mut runs = results.runs().filter_map(|run| run.details.as_deref());
-    runs.any(|run| {
-        !run.events.is_empty() || run.dependencies.iter().any(|it| !it.events.is_empty())
-    })
+    runs.any(|run| !run.events.is_empty())
 }
 
 pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
@@ -41,28 +35,23 @@ pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
     names.extend(EVENT_COLUMNS.iter().map(|column| column.name.to_owned()));
     let mut table = Table::new(results, &names, out)?;
     for (number, point) in results.points.iter().enumerate() {
-        let front: &Scenario = &point.study;
+        let scenario: &Scenario = &point.study;
         for run in point.details() {
-            let dependencies = run.dependencies.iter().map(|result| &**result);
-            for (service, result) in [run].into_iter().chain(dependencies).enumerate() {
-                let scenario = front.service(service);
-                for (index, event) in scenario.events().iter().enumerate() {
-                    let mut cells = vec![
-                        point.policy.clone(),
-                        run.replication.to_string(),
-                        front.service_name(service).to_owned(),
-                        scenario.faults[event.fault].kind.name().to_owned(),
-                        if event.is_end { "end" } else { "start" }.to_owned(),
-                        event.describe(scenario),
-                    ];
-                    for column in EVENT_COLUMNS {
-                        cells.push(match (column.get)(scenario, result, index) {
-                            Some(f64::INFINITY) => "inf".to_owned(),
-                            value => number_cell(value, column.is_integer),
-                        });
-                    }
-                    table.write_row(number, &cells)?;
+            for (index, event) in scenario.events().iter().enumerate() {
+                let mut cells = vec![
+                    point.policy.clone(),
+                    run.replication.to_string(),
+                    scenario.faults[event.fault].kind.name().to_owned(),
+                    if event.is_end { "end" } else { "start" }.to_owned(),
+                    event.describe(scenario),
+                ];
+                for column in EVENT_COLUMNS {
+                    cells.push(match (column.get)(scenario, run, index) {
+                        Some(f64::INFINITY) => "inf".to_owned(),
+                        value => number_cell(value, column.is_integer),
+                    });
                 }
+                table.write_row(number, &cells)?;
             }
         }
     }

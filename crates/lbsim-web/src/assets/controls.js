@@ -12,7 +12,7 @@ function niceNumbers(first, last) {
 }
 const setEdit = (path, value) => [{ set: path, to: String(value) }];
 const slowFault = () =>
-  animation.events.find(event => event.kind === 'slow' && event.factor && event.fault !== null);
+  animation.events.find(event => event.kind === 'slow' && event.factor);
 const formatInterval = ms => (ms === Infinity ? 'none' : formatDuration(ms));
 /** Returns a test for whether a side's policy overrides the scenario's value of `key`. */
 const isSetPerPolicy =
@@ -133,10 +133,10 @@ function showControls() {
     ({ label, values, format, valueOn, isFixed = () => false, fixedReason }, index) => {
       const slider = $('#sliders').children[index],
         [, note, input] = slider.children,
-        sideValues = animation.editableSides.map(valueOn);
+        sideValues = animation.sides.map(valueOn);
       slider.hidden = sideValues[0] === null || sideValues[0] === undefined;
       if (slider.hidden || pendingChanges.has(label)) return;
-      const adjustable = sideValues.filter((_, side) => !isFixed(animation.editableSides[side]));
+      const adjustable = sideValues.filter((_, side) => !isFixed(animation.sides[side]));
       input.disabled = !adjustable.length;
       // Show the largest value, so that moving the slider up lowers it on no side.
       const value = Math.max(...(input.disabled ? sideValues : adjustable));
@@ -147,7 +147,7 @@ function showControls() {
       const texts = sideValues.map(value => format(+value.toPrecision(3))),
         differ = new Set(texts).size > 1;
       showSlider(index, differ ? '' : texts[0]);
-      const perSide = animation.editableSides.map(
+      const perSide = animation.sides.map(
         ({ policy }, side) => `${policy}: ${texts[side]}`,
       );
       note.textContent = [differ ? perSide.join(', ') : '', input.disabled ? fixedReason : '']
@@ -190,7 +190,7 @@ function initSharing() {
 }
 
 function showSharing() {
-  const { sharing } = animation.editableSides.find(side => side.sharing !== 'none') ?? {};
+  const { sharing } = animation.sides.find(side => side.sharing !== 'none') ?? {};
   let obstacle = '';
   if (!sharing) obstacle = 'These policies do not use heartbeats.';
   else if (animation.nodes < 2) obstacle = 'Sharing needs at least two load balancers.';
@@ -282,7 +282,7 @@ function showMoment(animation, i) {
   $('#when').textContent = `at ${player.t.toFixed(1)} s`;
   const [first, end] = toIdRange($('#servers').value).split('..').map(Number);
   player.selection = end > first ? [first, end - 1] : [0, -1];
-  const counts = animation.editableSides.map(
+  const counts = animation.sides.map(
     ({ name, frames }) => `${formatCount(sumOf(frames[i].open.subarray(first, end)))} (${name})`,
   );
   $('#there').textContent =

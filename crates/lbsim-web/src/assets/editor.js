@@ -31,7 +31,7 @@ const submitEditorText = () =>
       after = policySections(toml);
     const isKept = name => after.includes(name) || !before.includes(name);
     const added = after.find(name => !before.includes(name)),
-      first = animation?.editableSides.map(({ policy }) => policy).find(isKept);
+      first = animation?.sides.map(({ policy }) => policy).find(isKept);
     if (added && first && added !== first) return { toml, sides: [first, added] };
     return { toml, sides: current.sides.every(isKept) ? current.sides : [] };
   });

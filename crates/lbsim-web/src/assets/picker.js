@@ -107,7 +107,7 @@ let policies = [],
  * scenario, so that `lbsim run` compares them too.
  */
 function changeForPolicy(side, name) {
-  const sides = animation.editableSides.map(({ policy }) => policy).with(side, name);
+  const sides = animation.sides.map(({ policy }) => policy).with(side, name);
   return { sides, edits: sides.map(policy => ({ policy })) };
 }
 function choosePolicy(side) {

@@ -284,20 +284,6 @@ fn the_tour_leads_to_the_examples() {
     page.run("$('#steps').children[4].click()");
     watch_gossip_and_change_the_cluster(&mut page);
 
-    // Each tier of a multi-tier system is a side. The controls change the front tier.
-    page.run("openFleet(samples.find(({ name }) => name === 'hiccup'))");
-    page.wait(
-        "animation.results && animation.sides.map(({ name }) => name).join() === 'front,service,database'",
-    );
-    page.run("player.play(false); player.seek(60)");
-    // No request succeeds in any tier.
-    wait_for_sentence(&mut page, &["0", r"\d+", "0", r"\d+", "0"]);
-    page.run("requestChange('side 0', () => changeForPolicy(0, 'random'))");
-    page.wait("animation.results && animation.sides.map(({ policy }) => policy).join() === 'random,round_robin,round_robin'");
-    page.run("player.seek(9)");
-    // The slow servers of the database, and their slowdown.
-    wait_for_sentence(&mut page, &["0", "3", "100"]);
-
     // The search for a policy lists an exact match first.
     page.run("choosePolicy(0); $('#choose input').value = 'haproxy'; $('#choose input').oninput()");
     assert_eq!(page.run("$('#choose .list b').textContent"), "haproxy");

@@ -51,11 +51,10 @@ fn short_forms_are_valid() {
         "policy.mine.lowest = 'active'",
         "policy.haproxy = { version = '3.3', health_checks.fall = 1, workload.retries.max = 1 }",
         "heartbeat = 'off'",
-        "servers = [{ calls = 'database' }]",
         "on_no_server = 'queue'",
         "nodes = { count = { a = 1, b = 2 }, traffic = [1, 2, 0.5] }",
         "workload.arrivals.trace.format.access_log = {}",
-        "expect = { 'random.ok' = '> 1', database.error_rate = '< 0.1' }",
+        "expect = { 'random.ok' = '> 1', export.error_rate = '< 0.1' }",
         "faults = [{ add = { count = 1, service_time.constant.mean = '1ms' } }]",
     ] {
         assert_eq!(validate(text), Ok(()), "{text}");
@@ -74,7 +73,7 @@ fn misspelled_keys_and_wrong_values_are_invalid() {
         "servers = [{ service_time.exponential.men = '1ms' }]",
         "heartbeat.intervall = '1s'",
         "network.server_node.constant.men = '1ms'",
-        "dependency.database.nodes.cont = 1",
+        "nodes.cont = 1",
         "policy = 'round_robbin'",
         "policy.round_robbin = {}",
         "policy.two_choices.choice = 3",

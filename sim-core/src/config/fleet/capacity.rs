@@ -1,7 +1,7 @@
 //! The two resources of a server, workers and cores, and the throughput that each allows.
 
 use crate::config::traffic::requests;
-use crate::config::{CallsConfig, FaultKind, RequestKind, Scenario, ServerGroup};
+use crate::config::{FaultKind, RequestKind, Scenario, ServerGroup};
 use crate::model::cpu::CpuParams;
 use crate::settings::prelude::*;
 use crate::util::time::Nanos;
@@ -25,7 +25,7 @@ pub enum Bottleneck {
 /// its worker while it waits for a core.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ServerCapacity {
-    /// The rate that the workers allow, including the connections that they use for calls.
+    /// The rate that the workers allow.
     pub workers_per_s: f64,
     /// The rate that the cores allow. `None` if the server has no `cores`.
     pub cpu_per_s: Option<f64>,
@@ -66,33 +66,21 @@ impl ServerGroup {
         Some(CpuParams::new(cores, cpu_ns, service_ns))
     }
 
-    /// Estimates the requests per second that the workers of one server allow at the given cache
-    /// miss ratio, if no request waits for a pool.
-    pub(crate) fn unpooled_per_s(&self, kinds: &[RequestKind], miss_ratio: f64) -> f64 {
-        let service_ns = self.mean_work_ns(kinds) / self.speed + miss_ratio * self.miss_ns();
-        f64::from(self.concurrency) * 1e9 / (service_ns + self.behavior.call_wait_ns())
-    }
-
     /// Estimates the capacity of one server at the given cache miss ratio.
     pub(crate) fn capacity(&self, kinds: &[RequestKind], miss_ratio: f64) -> ServerCapacity {
-        let (calls, per_s) = (
-            self.behavior.calls.iter(),
-            self.unpooled_per_s(kinds, miss_ratio),
-        );
+        let service_ns = self.mean_work_ns(kinds) / self.speed + miss_ratio * self.miss_ns();
         let cpu = self.behavior.cores.zip(self.mean_cpu_ns());
         ServerCapacity {
-            workers_per_s: calls
-                .filter_map(CallsConfig::pool_per_s)
-                .fold(per_s, f64::min),
+            workers_per_s: f64::from(self.concurrency) * 1e9 / service_ns,
             cpu_per_s: cpu.map(|(cores, cpu_ns)| cores * 1e9 / cpu_ns),
         }
     }
 }
 
 impl Scenario {
-    /// Estimates the capacity of one server in `group`. Its dependencies may allow less.
+    /// Estimates the capacity of one server in `group`.
     pub fn server_capacity(&self, group: &ServerGroup) -> ServerCapacity {
-        group.capacity(&self.requests, self.group_miss_ratio(group))
+        group.capacity(&self.requests, self.miss_ratio())
     }
 
     /// Returns the number of concurrent requests that saturate one server in `group`. It is below

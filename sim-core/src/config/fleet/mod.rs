@@ -1,6 +1,5 @@
 //! The machines of a scenario: the network, the zones, the servers and how they work.
 
-pub(super) mod autoscale;
 pub(super) mod cache;
 pub(super) mod capacity;
 pub(super) mod server_behavior;

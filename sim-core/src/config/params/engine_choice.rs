@@ -3,14 +3,12 @@
 //! The simple implementations use less time and memory. The general ones support every feature and
 //! give the same results where both apply.
 //!
-//! [`choose_request_loops`] is the only place that chooses a request loop. There are four:
+//! [`choose_request_loop`] is the only place that chooses a request loop. There are four:
 //!
 //! | [`Driver`] | Fast path | General loop |
 //! |---|---|---|
 //! | `EventLoop`, for small fleets | `event_loop/requests.rs`, `run_fast_path` | `event_loop/requests.rs`, `run_general_loop` |
 //! | `Batches` | `selection/fast_path.rs` | `selection/request_lifecycle.rs` |
-
-use std::borrow::Cow;
 
 use super::RunParams;
 use crate::config::fault_schedule::CrashMode;
@@ -45,7 +43,7 @@ pub(crate) enum Driver {
     EventLoop,
 }
 
-/// What the caller of a run needs from its request loops, apart from the scenario's features.
+/// What the caller of a run needs from its request loop, apart from the scenario's features.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LoopNeeds {
     /// Only batches can use several threads, or stop after each tick.
@@ -54,62 +52,41 @@ pub struct LoopNeeds {
     pub general_loop: bool,
 }
 
-/// One tier of a run, before its world is built.
-pub struct TierSetup<'a> {
-    /// The scenario of the tier alone.
-    pub scenario: Cow<'a, Scenario>,
-    /// The parameters that were derived from `scenario`.
-    pub params: RunParams,
-}
-
-/// Sets the fastest request loop that supports each tier and `needs` in the tier's parameters.
-///
-/// All tiers of a run get the same [`Driver`], because they share a clock.
-pub fn choose_request_loops(tiers: &mut [TierSetup<'_>], needs: LoopNeeds) {
-    let driver = if !needs.batches && tiers.iter().all(TierSetup::fits_event_loop) {
+/// Sets the fastest request loop that supports `scenario` and `needs` in `params`, which must have
+/// been derived from `scenario`.
+pub fn choose_request_loop(scenario: &Scenario, params: &mut RunParams, needs: LoopNeeds) {
+    let driver = if !needs.batches && fits_event_loop(scenario, params) {
         Driver::EventLoop
     } else {
         Driver::Batches
     };
-    let is_single_tier = tiers.len() == 1;
-    for tier in tiers {
-        let driver_has_fast_path = match driver {
-            // A dependency must remember the caller of each request.
-            Driver::Batches => tier.params.callers.is_none(),
-            Driver::EventLoop => is_single_tier && tier.fits_event_loop_fast_path(),
-        };
-        let is_fast_path = driver_has_fast_path
-            && !needs.general_loop
-            && !tier.scenario.needs_general_loop(&tier.params.policy);
-        tier.params.request_loop = RequestLoop {
-            driver,
-            is_fast_path,
-        };
-    }
+    let is_fast_path = (driver == Driver::Batches || fits_event_loop_fast_path(scenario, params))
+        && !needs.general_loop
+        && !scenario.needs_general_loop(&params.policy);
+    params.request_loop = RequestLoop {
+        driver,
+        is_fast_path,
+    };
 }
 
-impl TierSetup<'_> {
-    /// Returns whether the fleet is small enough for the event loop, and uses only features that it
-    /// supports.
-    fn fits_event_loop(&self) -> bool {
-        let Self { scenario, params } = self;
-        let arrivals_per_tick = scenario.arrivals_per_s() * seconds(params.ticks.tick_ns);
-        params.plan.nodes.is_empty()
-            && params.plan.links.is_empty()
-            && !matches!(params.workload.arrivals, Arrivals::Trace(_))
-            && params.nodes <= EVENT_LOOP_MAX_NODES
-            && arrivals_per_tick < EVENT_LOOP_MAX_ARRIVALS_PER_TICK
-    }
+/// Returns whether the fleet is small enough for the event loop, and uses only features that it
+/// supports.
+fn fits_event_loop(scenario: &Scenario, params: &RunParams) -> bool {
+    let arrivals_per_tick = scenario.arrivals_per_s() * seconds(params.ticks.tick_ns);
+    params.plan.nodes.is_empty()
+        && params.plan.links.is_empty()
+        && !matches!(params.workload.arrivals, Arrivals::Trace(_))
+        && params.nodes <= EVENT_LOOP_MAX_NODES
+        && arrivals_per_tick < EVENT_LOOP_MAX_ARRIVALS_PER_TICK
+}
 
-    /// Returns whether attempts arrive in the order of sending, at servers that have no events of
-    /// their own, from few nodes.
-    fn fits_event_loop_fast_path(&self) -> bool {
-        let Self { scenario, params } = self;
-        !params.all_servers_need_event_model
-            && !scenario.needs_event_model(&params.policy)
-            && params.node_server.constant_ns().is_some()
-            && params.nodes <= EVENT_LOOP_FAST_PATH_MAX_NODES
-    }
+/// Returns whether attempts arrive in the order of sending, at servers that have no events of
+/// their own, from few nodes.
+fn fits_event_loop_fast_path(scenario: &Scenario, params: &RunParams) -> bool {
+    !params.all_servers_need_event_model
+        && !scenario.needs_event_model(&params.policy)
+        && params.node_server.constant_ns().is_some()
+        && params.nodes <= EVENT_LOOP_FAST_PATH_MAX_NODES
 }
 
 impl Scenario {
@@ -170,7 +147,7 @@ impl Scenario {
         let Self { workload, .. } = self;
         self.servers
             .iter()
-            .any(|group| group.autoscale.is_some() || group.behavior != ServerBehavior::default())
+            .any(|group| group.behavior != ServerBehavior::default())
             || self.has_load_signals(policy)
             || workload.attempts.can_cancel()
             || self.has_faults(FaultKind::sends_requests)
@@ -185,7 +162,7 @@ impl Scenario {
     }
 
     /// Returns whether any fault satisfies `predicate`.
-    pub(crate) fn has_faults(&self, predicate: fn(&FaultKind) -> bool) -> bool {
+    fn has_faults(&self, predicate: fn(&FaultKind) -> bool) -> bool {
         self.faults.iter().any(|fault| predicate(&fault.kind))
     }
 }
@@ -198,12 +175,9 @@ mod tests {
     /// Returns the driver of a fleet without timeouts, and whether it takes the fast path.
     fn choose(changes: &str, needs: LoopNeeds) -> (Driver, bool) {
         let scenario = base_scenario_with(changes);
-        let mut tiers = [TierSetup {
-            params: RunParams::new(&scenario, 0, 0),
-            scenario: Cow::Owned(scenario),
-        }];
-        choose_request_loops(&mut tiers, needs);
-        let chosen = tiers[0].params.request_loop;
+        let mut params = RunParams::new(&scenario, 0, 0);
+        choose_request_loop(&scenario, &mut params, needs);
+        let chosen = params.request_loop;
         (chosen.driver, chosen.is_fast_path)
     }
 

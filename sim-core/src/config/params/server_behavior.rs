@@ -20,10 +20,8 @@ const MAX_OVERLOAD_SLOWDOWN: f64 = 1e6;
 pub(crate) struct CacheParams {
     /// Size and time to live.
     pub(crate) limits: CacheLimits,
-    /// Extra service time on a miss, if any.
-    pub(crate) miss: Option<ServiceSampler>,
-    /// Whether a miss makes the server call a dependency.
-    pub(crate) fetches_by_call: bool,
+    /// Extra service time on a miss.
+    pub(crate) miss: ServiceSampler,
     /// The entries at time 0, if the cache starts warm.
     pub(crate) initial: Option<InitialEntries>,
 }
@@ -45,8 +43,6 @@ pub struct BehaviorParams {
     pub(crate) pauses: Option<[ServiceSampler; 2]>,
     /// The cache, if any.
     pub(crate) cache: Option<CacheParams>,
-    /// For each entry of `calls`, the index of its dependency among those that the fleet calls.
-    pub(crate) callees: Vec<u16>,
 }
 
 impl Deref for BehaviorParams {
@@ -93,7 +89,6 @@ impl BehaviorParams {
             .map(|Pauses { rate, length }| [exponential(SECOND as f64 / rate), length.sampler()]);
         Some(Box::new(Self {
             config: behavior.clone(),
-            callees: callee_indexes(scenario, &behavior.calls),
             cpu: group.cpu_params(&scenario.requests),
             // Estimating the hit ratio of a cache is slow, and matters only if there are cores.
             bottleneck: behavior.cores.map_or(Bottleneck::Workers, |_| {
@@ -114,10 +109,9 @@ impl BehaviorParams {
                             size: *size,
                             ttl_ns: *ttl_ns,
                         },
-                        miss: miss_penalty.as_ref().map(ServiceDistribution::sampler),
-                        fetches_by_call: behavior.calls_on_miss(),
+                        miss: miss_penalty.sampler(),
                         initial: scenario
-                            .steady_cache(group, &scenario.policies[policy..=policy])
+                            .steady_cache(group, &scenario.policies[policy])
                             .filter(|_| *starts_warm)
                             .map(InitialEntries::new),
                     }
@@ -195,15 +189,6 @@ impl BehaviorParams {
         let service = service_ns as f64 * (1.0 + excess);
         round_to_u64(service).unwrap_or(service as u64).max(1)
     }
-}
-
-/// Returns the index in [`Scenario::callee_names`] of the dependency of each entry.
-fn callee_indexes(scenario: &Scenario, entries: &[CallsConfig]) -> Vec<u16> {
-    let index = |calls: &CallsConfig| {
-        let names = scenario.callee_names();
-        names.iter().take_while(|name| **name != calls.to).count() as u16
-    };
-    entries.iter().map(index).collect()
 }
 
 /// Returns [`FULL_SPEED`] divided by `factor`.

@@ -8,7 +8,7 @@ use crate::messages::work::{Work, WorkFormat};
 use crate::model::distribution::ServiceSampler;
 use crate::model::origin::Origin;
 use crate::util::ids::ServerId;
-use crate::util::rng::{Purpose, mix, stream};
+use crate::util::rng::mix;
 use crate::util::time::Nanos;
 
 /// Returns what the work of a request means in a valid scenario. Validation rejects a cache
@@ -119,15 +119,6 @@ impl RunParams {
         (kind + 1 < self.kinds.len()).then_some(kind)
     }
 
-    /// Derives the key of a call from its work. Returns 0 if requests have no keys.
-    pub(crate) fn key_of_call(&self, work: Work) -> u64 {
-        let seed = self.seed ^ work.to_bits();
-        let stream = || stream(seed, self.replication, Purpose::Keys, 0);
-        self.keys
-            .as_ref()
-            .map_or(0, |keys| keys.draw(&mut stream()))
-    }
-
     /// Adds the key of a new request to its work, if the servers have a cache.
     pub(crate) fn work_with_key(&self, work: Work, key: u64, origin: Origin) -> Work {
         if self.work_format != WorkFormat::Keyed || self.is_bad_request(work) {
@@ -137,7 +128,7 @@ impl RunParams {
         work.with_key(if self.has_request_keys {
             key
         } else {
-            mix(origin.id()) >> 32
+            mix(origin.session().id()) >> 32
         })
     }
 

@@ -1,14 +1,11 @@
 //! Derives the run parameters for zones, priority levels and the split of traffic among load
 //! balancers.
 
-use std::collections::BTreeMap;
-
 use crate::config::balancer::subset::PrioritiesConfig;
 use crate::config::fault_schedule::{NodeChange, Planned};
 use crate::config::{NetworkConfig, Scenario};
 use crate::model::distribution::{DelayDistribution, DelaySampler};
 use crate::model::traffic_split::TrafficSplit;
-use crate::policy::context::PolicyContext;
 use crate::policy::view::sets::{ServerSets, SetRule, ZoneRule, Zones};
 use crate::util::time::Nanos;
 
@@ -59,37 +56,6 @@ pub(crate) fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Opt
         nodes_up_history: up.into(),
         names: names.into_iter().map(str::to_owned).collect(),
     })
-}
-
-/// Assigns each server of the fleets `callers` to one of a dependency's `nodes` load balancers, in
-/// round-robin order. A load balancer in the server's own zone is preferred. The result lists the
-/// servers of one fleet after those of the other.
-pub(crate) fn nodes_of_callers<'a>(
-    nodes: u32,
-    zones: Option<&Zones>,
-    callers: impl Iterator<Item = &'a PolicyContext>,
-) -> Vec<u32> {
-    let node_zone =
-        |node: u32| zones.map(|zones| &zones.names[usize::from(zones.node_zones[node as usize])]);
-    let mut turns = BTreeMap::new();
-    let mut assigned = Vec::new();
-    for caller in callers {
-        let caller_zones = caller.zones.as_ref().filter(|_| zones.is_some());
-        for server in 0..caller.servers as usize {
-            let zone =
-                caller_zones.map(|zones| &zones.names[usize::from(zones.server_zones[server])]);
-            let turn = turns.entry(zone).or_insert_with(|| {
-                let mut near: Vec<u32> =
-                    (0..nodes).filter(|&node| node_zone(node) == zone).collect();
-                if near.is_empty() {
-                    near.extend(0..nodes);
-                }
-                near.into_iter().cycle()
-            });
-            assigned.extend(turn.next());
-        }
-    }
-    assigned
 }
 
 /// Partitions the servers by zone or by priority. Returns `None` if load balancers treat all servers

@@ -1,7 +1,7 @@
 //! The `[[requests]]` tables: kinds of requests whose cost differs from the default.
 
 use crate::config::fleet::topology::{DEFAULT_SERVICE, is_valid_name};
-use crate::config::{ClosedLoop, FRONT, Scenario};
+use crate::config::{ClosedLoop, Scenario};
 use crate::model::distribution::ServiceDistribution;
 use crate::settings::prelude::*;
 
@@ -79,13 +79,12 @@ impl Scenario {
         for (index, kind) in self.requests.iter().enumerate() {
             let key = format!("requests.{index}");
             let is_taken = self.kind_names().filter(|name| *name == kind.name).count() > 1
-                || kind.name == FRONT
                 || self
                     .policies
                     .iter()
                     .any(|policy| policy.name() == kind.name);
             let message = ErrorMessage::new("is not a valid name for a request class").allowed(
-                "1 to 100 letters, digits, `-` and `_`; not `default`, `front`, or \
+                "1 to 100 letters, digits, `-` and `_`; not `default`, or \
                  the name of a policy or another class",
             );
             let is_valid = is_valid_name(&kind.name) && !kind.name.contains('.') && !is_taken;

@@ -109,11 +109,10 @@ impl Consistency {
         if params.nodes < 2 || !params.has_heartbeats {
             return;
         }
-        for i in 0..WATCHES_PER_SAMPLE.min(params.planned_servers) {
+        for i in 0..WATCHES_PER_SAMPLE.min(params.servers) {
             let sample = quantum / params.sample_quanta;
-            let step = u64::from(params.planned_servers / WATCHES_PER_SAMPLE).max(1);
-            let server =
-                ((sample + u64::from(i) * step) % u64::from(params.planned_servers)) as u32;
+            let step = u64::from(params.servers / WATCHES_PER_SAMPLE).max(1);
+            let server = ((sample + u64::from(i) * step) % u64::from(params.servers)) as u32;
             let baseline = (0..params.nodes as usize)
                 .filter_map(|node| version_at(node, server))
                 .max();

@@ -5,7 +5,6 @@
 
 use super::prelude::*;
 use crate::messages::work::Work;
-use crate::model::failure::call_status;
 use crate::model::origin::{Origin, Session};
 use crate::model::result::RequestOutcome;
 use crate::node::counters::KindCounters;
@@ -72,10 +71,6 @@ pub(crate) fn failover(
                 worker
                     .kinds
                     .record(params, (work, origin), at_ns..at_ns, outcome);
-                if let Origin::Caller(caller) = origin {
-                    let status = call_status(outcome, None);
-                    worker.ended_calls.push((at_ns, caller, status));
-                }
             }
         }
     }

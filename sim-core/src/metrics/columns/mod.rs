@@ -76,9 +76,9 @@ const fn key(name: &'static str, meaning: &'static str) -> KeyColumn {
 pub struct Metric {
     /// Identifies what is measured.
     pub id: MetricId,
-    /// The dependency or request kind that is measured, or `None` for the front tier.
+    /// The request kind that is measured, or `None` for all requests.
     pub scope: Option<&'static str>,
-    /// The name that users type and see, including the scope: `database.utilization`.
+    /// The name that users type and see, including the scope: `export.success_rate`.
     pub name: &'static str,
     /// The unit that users see, such as `ms` or `share`.
     pub unit: &'static str,
@@ -193,7 +193,7 @@ impl MetricId {
             )
     }
 
-    /// Refers to this metric in the dependency or request kind named `scope`.
+    /// Refers to this metric in the request kind named `scope`.
     pub const fn in_scope(self, scope: &str) -> MetricRef<'_> {
         MetricRef {
             id: self,
@@ -202,7 +202,7 @@ impl MetricId {
     }
 }
 
-/// Refers to a metric of the front tier, of a dependency or of a request kind.
+/// Refers to a metric of all requests or of one request kind.
 ///
 /// Lookups such as `Point::mean` in the job runner accept anything that converts to it: a
 /// [`MetricId`] or a [`&Metric`](Metric). It displays as the name that users type.
@@ -210,12 +210,12 @@ impl MetricId {
 pub struct MetricRef<'a> {
     /// Identifies what is measured.
     pub id: MetricId,
-    /// The dependency or request kind that is measured, or `None` for the front tier.
+    /// The request kind that is measured, or `None` for all requests.
     pub(crate) scope: Option<&'a str>,
 }
 
 impl<'a> MetricRef<'a> {
-    /// Parses a name that a user typed, such as `utilization` or `database.utilization`. Returns
+    /// Parses a name that a user typed, such as `utilization` or `export.success_rate`. Returns
     /// `None` if there is no such metric. The scope is not checked.
     pub fn parse(name: &'a str) -> Option<Self> {
         if let Some(id) = MetricId::from_name(name) {
@@ -452,13 +452,8 @@ fn first_window_bin(scenario: &Scenario) -> u64 {
 
 /// Returns the number and the definition of the group that server `index` belongs to.
 fn group(scenario: &Scenario, index: usize) -> Option<(usize, &ServerGroup)> {
-    let (_, group) = scenario
-        .groups_by_id()
-        .find(|(ids, _)| ids.contains(&(index as u32)))?;
-    // Servers that an autoscaler adds get the number of the group that it scales.
-    let number = scenario
-        .all_groups()
-        .position(|other| std::ptr::eq(other, group))?;
+    let mut groups = scenario.groups_by_id().enumerate();
+    let (number, (_, group)) = groups.find(|(_, (ids, _))| ids.contains(&(index as u32)))?;
     Some((number, group))
 }
 
@@ -474,7 +469,7 @@ const REPLICATION_KEY: KeyColumn = key(
     "Number of the replication, from 0; equal numbers share their random draws.",
 );
 
-/// Returns the metric that a user named, such as `utilization` or `database.utilization`. Code
+/// Returns the metric that a user named, such as `utilization` or `export.success_rate`. Code
 /// that knows its metric uses [`MetricId`] instead.
 pub fn metric(name: &str) -> Option<&'static Metric> {
     MetricRef::parse(name).map(MetricRef::metric)

@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
 use crate::messages::Status;
-use crate::model::origin::CallerId;
 use crate::util::time::Nanos;
 
 /// What a timer triggers. Simultaneous timers run in the order of the variants.
@@ -21,8 +20,6 @@ pub(crate) enum TimerKind {
     Retry,
     /// The hedge delay of an attempt ends.
     Hedge,
-    /// A server of the calling tier cancels its call.
-    CallerCanceled,
 }
 
 /// A timer of one request.
@@ -37,27 +34,6 @@ pub(crate) struct Timer {
     pub(crate) number: u32,
     /// The slot of the request.
     pub(crate) slot: u32,
-}
-
-impl Timer {
-    /// Creates a [`TimerKind::CallerCanceled`] timer. The caller does not know the request's number
-    /// and slot, so those fields hold its ID. A variant with the ID would make every timer larger.
-    pub(crate) const fn caller_canceled(at_ns: Nanos, caller: CallerId) -> Self {
-        Self {
-            at_ns,
-            kind: TimerKind::CallerCanceled,
-            number: caller.call,
-            slot: caller.server,
-        }
-    }
-
-    /// Returns the argument of [`Self::caller_canceled`].
-    pub(crate) const fn caller(&self) -> CallerId {
-        CallerId {
-            server: self.slot,
-            call: self.number,
-        }
-    }
 }
 
 /// The pending timers of one node, ordered by time.

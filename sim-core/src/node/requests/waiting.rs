@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::config::OnNoServer;
 use crate::config::params::RunParams;
 use crate::messages::work::Work;
-use crate::model::origin::{CallerId, Origin};
+use crate::model::origin::Origin;
 use crate::model::result::RequestOutcome;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
@@ -154,9 +154,9 @@ impl RequestQueue {
         Some((queue, entry.request))
     }
 
-    fn take(&mut self, queue: QueueId, index: usize) -> Entry {
+    fn take_first(&mut self, queue: QueueId) -> Entry {
         let entries = self.entries(queue);
-        let entry = entries.remove(index).expect("the request is queued");
+        let entry = entries.pop_front().expect("the queue is not empty");
         if let (true, Some(server)) = (entries.is_empty(), queue) {
             self.by_server.remove(&server);
         }
@@ -165,28 +165,16 @@ impl RequestQueue {
 
     /// Removes the first request of a queue, which must not be empty.
     pub(crate) fn pop(&mut self, queue: QueueId) {
-        self.take(queue, 0);
+        self.take_first(queue);
         self.len -= 1;
     }
 
     /// Moves the first request of the queue `from` to its place by age in the queue `to`.
     pub(crate) fn transfer(&mut self, from: QueueId, to: QueueId) {
-        let entry = self.take(from, 0);
+        let entry = self.take_first(from);
         let entries = self.entries(to);
         let index = entries.partition_point(|other| other.serial < entry.serial);
         entries.insert(index, entry);
-    }
-
-    /// Removes and returns the request of `caller`, if it waits. The search is short if the
-    /// request is among the oldest of the shared queue.
-    pub(crate) fn remove(&mut self, caller: CallerId) -> Option<ClientRequest> {
-        let origin = Origin::Caller(caller);
-        let (queue, index) = self.queues().find_map(|(queue, entries)| {
-            let index = entries.iter().position(|it| it.request.origin == origin);
-            Some((queue, index?))
-        })?;
-        self.len -= 1;
-        Some(self.take(queue, index).request)
     }
 
     /// Iterates over the requests of all queues.

@@ -204,9 +204,9 @@ impl Policy for TwoChoices {
     )]
     #[inline(always)]
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        if self.distinct_pair && candidates.id_limit() >= 2 {
+        if self.distinct_pair && candidates.len() >= 2 {
             // If both are eligible, the pair is uniform among the eligible ones.
-            let (a, b) = distinct_pair(stream, candidates.id_limit());
+            let (a, b) = distinct_pair(stream, candidates.len());
             let (state_a, state_b) = (candidates.state(a), candidates.state(b));
             // Both are nearly always eligible, so `&` is faster than a short-circuiting `&&`.
             let are_eligible = |gate| {
@@ -244,7 +244,7 @@ impl TwoChoices {
     pub(crate) fn prefetch(&self, view: &View, stream: &SimRng, arrivals: usize) {
         if self.distinct_pair {
             let mut stream = stream.clone();
-            let servers = view.id_limit();
+            let servers = view.states().len() as u32;
             let touch = |sum, _| {
                 let (a, b) = distinct_pair(&mut stream, servers);
                 sum ^ view.states()[ServerId(a)].local_in_flight

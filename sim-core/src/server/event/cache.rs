@@ -8,21 +8,9 @@ use crate::util::ids::ServerId;
 use crate::util::rng::mix;
 use crate::util::time::{Nanos, round_to_u64};
 
-/// What an attempt found in the cache when its service started.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Lookup {
-    /// Its key was cached, or the server has no cache.
-    #[default]
-    Hit,
-    /// Its key was missing.
-    Miss,
-    /// Its key was missing, and an `on_miss` call has failed since.
-    FailedFetch,
-}
-
 impl EventServer {
     /// Looks up a request's key, and returns the extra service time if it is not cached.
-    pub(super) fn look_up_cache(&mut self, cx: &Context<'_>, job: &mut Job) -> Nanos {
+    pub(super) fn look_up_cache(&mut self, cx: &Context<'_>, job: &Job) -> Nanos {
         let Some(config) = cx.cache() else {
             return 0;
         };
@@ -36,12 +24,7 @@ impl EventServer {
         if is_hit {
             return 0;
         }
-        job.lookup = Lookup::Miss;
-        self.cache_misses.count += u64::from(config.fetches_by_call);
-        let penalty_ns = config
-            .miss
-            .as_ref()
-            .map_or(0.0, |miss| miss.sample_ns(mix(!work.to_bits())));
+        let penalty_ns = config.miss.sample_ns(mix(!work.to_bits()));
         round_to_u64(penalty_ns).unwrap_or(penalty_ns as Nanos)
     }
 
@@ -57,8 +40,7 @@ impl EventServer {
             return false;
         };
         let seed = cx.params.cache_seed(ServerId(self.id));
-        let Some(expiry_ns) = initial.expiry_ns(work.key(), seed, cx.at_ns, self.cache_misses)
-        else {
+        let Some(expiry_ns) = initial.expiry_ns(work.key(), seed, cx.at_ns) else {
             return false;
         };
         let limits = CacheLimits {
@@ -71,24 +53,9 @@ impl EventServer {
 
     /// Caches the key of a completed request.
     pub(super) fn update_cache(&mut self, cx: &Context<'_>, job: &Job) {
-        if let Some(config) = cx.cache()
-            && (!config.fetches_by_call || self.has_fresh_data(cx, job))
-        {
-            self.cache_misses.stored += u64::from(job.lookup == Lookup::Miss);
+        if let Some(config) = cx.cache() {
             self.cache
                 .insert(&config.limits, job.dispatch.work().key(), cx.at_ns);
-        }
-    }
-
-    /// Returns whether a completed request may update a cache that is filled by `on_miss` calls.
-    ///
-    /// A hit has fetched nothing, so it must not restore a key that has expired or was evicted
-    /// during its service. A popular key would otherwise never expire.
-    fn has_fresh_data(&self, cx: &Context<'_>, job: &Job) -> bool {
-        match job.lookup {
-            Lookup::Hit => self.cache.contains(job.dispatch.work().key(), cx.at_ns),
-            Lookup::Miss => true,
-            Lookup::FailedFetch => false,
         }
     }
 }

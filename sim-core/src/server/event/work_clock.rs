@@ -44,8 +44,6 @@ pub(super) struct WorkClock {
     load: Load,
     /// Busy time of all slots within the measurement window.
     pub(crate) busy_ns: u128,
-    /// Busy time of all slots since the start of the run.
-    pub(crate) total_busy_ns: Nanos,
     /// The `(reading at which it finishes, admission number)` of each attempt in service.
     pub(crate) finishing: BinaryHeap<Reverse<(u128, u32)>>,
     /// When the next poll is scheduled.
@@ -173,7 +171,6 @@ impl WorkClock {
         self.busy_per_attempt += u128::from(self.share) * u128::from(measured_ns);
         let slots_in_use = self.load.active.min(self.load.slots);
         self.busy_ns += u128::from(slots_in_use) * u128::from(measured_ns);
-        self.total_busy_ns += Nanos::from(slots_in_use) * (at_ns - self.at_ns);
         self.at_ns = at_ns;
     }
 

@@ -1,5 +1,4 @@
-// Plays an animation of a simulation. It shows policies side by side on the same requests, or the
-// tiers of a multi-tier system from front to back.
+// Plays an animation of a simulation. It shows policies side by side on the same requests.
 //
 // The player needs only the files of this directory. The interactive page, HTML reports and the
 // documentation all use it. `lbsim_runner::animation` defines and writes the stream format.
@@ -219,17 +218,15 @@ class AnimationData {
   constructor(header) {
     Object.assign(this, header);
     const columns = (...names) => names.map(name => [name, new Float64Array(this.frames)]);
-    const fixed = header.sides.map(side => (side.fleet ? undefined : POLICY_HUES.get(side.policy))),
+    const fixed = header.sides.map(side => POLICY_HUES.get(side.policy)),
       free = HUES.filter(hue => !fixed.includes(hue));
-    // Each tier has its own fleet. Policies share the fleet of the header.
+    const { servers, nodes, view_stride, groups, zones } = header,
+      slots = new Uint16Array(servers);
+    for (const { first, count, concurrency } of groups)
+      slots.fill(concurrency, first, first + count);
     this.sides = header.sides.map((side, index) => {
-      const { servers, nodes, view_stride, groups, zones } = side.fleet ?? header,
-        slots = new Uint16Array(servers);
-      for (const { first, count, concurrency } of groups)
-        slots.fill(concurrency, first, first + count);
       return {
         ...side,
-        name: side.fleet?.name ?? side.policy,
         hue: fixed[index] ?? free.shift() ?? HUES[index % HUES.length],
         servers,
         zones,
@@ -262,15 +259,7 @@ class AnimationData {
         ),
       };
     });
-    this.isMultiTier = Boolean(header.sides[0].fleet);
-    if (this.isMultiTier) {
-      this.events = header.sides.flatMap(({ fleet: { name, events } }, index) =>
-        events.map(event => ({ ...event, fleet: name, fault: index ? null : event.fault })),
-      );
-    }
     this.events.sort((a, b) => a.from_s - b.from_s);
-    /** The sides that the controls can change. Dependencies are changed in the scenario's text. */
-    this.editableSides = this.isMultiTier ? this.sides.slice(0, 1) : this.sides;
     this.framesLoaded = 0;
     /** The longest queue of any server, on any side. */
     this.maxWaiting = 0;
@@ -294,9 +283,7 @@ class AnimationData {
     }
     const end = JSON.parse((await reader.line()) || '{"error": "the stream ended early"}');
     if (end.error) throw new Error(end.error);
-    this.results = this.sides.map(
-      ({ name }, index) => end.sides[index] ?? end.sides[0].dependencies[name],
-    );
+    this.results = end.sides;
   }
 
   add(side, frame) {
@@ -522,12 +509,11 @@ class Player {
       side.querySelector('h2').onclick = () => this.options.onPolicy?.(index);
       this.enableSelection(side.querySelector('canvas'), index);
     }
-    this.animation.sides.forEach(({ name, policy, hue, about, calls }, index) => {
+    this.animation.sides.forEach(({ policy, hue, about }, index) => {
       sides.children[index].className = `side ${hue}`;
-      const heading = sides.children[index].querySelector('h2'),
-        isEditable = onPolicy && this.animation.editableSides[index];
-      if (!heading.querySelector('button') === Boolean(isEditable)) {
-        heading.replaceChildren(...(isEditable ? [document.createElement('button')] : []));
+      const heading = sides.children[index].querySelector('h2');
+      if (!heading.querySelector('button') === Boolean(onPolicy)) {
+        heading.replaceChildren(...(onPolicy ? [document.createElement('button')] : []));
       }
       const buttons = sides.children[index].querySelector('.nodes'),
         { length } = this.animation.sides[index].frames[0].nodes;
@@ -540,10 +526,8 @@ class Player {
         button.onclick = () => this.selectNode(node === this.selectedNode ? null : node);
       }
       const title = heading.querySelector('button') ?? heading;
-      title.replaceChildren(...withBreakPoints(name));
-      sides.children[index].querySelector('p').textContent =
-        (calls ? `Calls ${calls.join(', ')}. ` : '') +
-        (name === policy ? about : `${policy}: ${about}`);
+      title.replaceChildren(...withBreakPoints(policy));
+      sides.children[index].querySelector('p').textContent = about;
     });
   }
 
@@ -552,7 +536,7 @@ class Player {
     const { onFault } = this.options;
     this.parts.events.replaceChildren(
       ...this.animation.events.slice(0, 50).map(event => {
-        const label = document.createElement(onFault && event.fault !== null ? 'button' : 'span');
+        const label = document.createElement(onFault ? 'button' : 'span');
         label.textContent = `${capitalize(describeTargets(event))}: ${describeEffect(event)}${event.kind === 'restart' ? ' in turn' : ''}`;
         label.title = event.text;
         label.onclick = () => onFault?.(event);
@@ -605,7 +589,7 @@ class Player {
       this.options.onServers(Math.min(from[0], to[0]), Math.max(from[1], to[1]));
     };
     canvas.onpointerdown = event => {
-      if (!this.options.onServers || !this.animation.editableSides[index]) return;
+      if (!this.options.onServers) return;
       canvas.setPointerCapture(event.pointerId);
       pick(event);
     };
@@ -767,7 +751,6 @@ class Player {
     const drawing = drawFleet(new Pen(canvas, theme), animation, index, i, {
       ...this,
       t,
-      selection: animation.editableSides[index] ? this.selection : [0, -1],
       showsMessages: this.allowsMotion || !this.isPlaying,
     });
     if (updatesText) {
@@ -828,7 +811,7 @@ class Player {
         const name = document.createElement('b');
         Object.assign(name, {
           className: this.animation.sides[part].hue,
-          textContent: this.animation.sides[part].name,
+          textContent: this.animation.sides[part].policy,
         });
         return name;
       }),

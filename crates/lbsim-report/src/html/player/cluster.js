@@ -66,9 +66,7 @@ function layoutNodes({ width, height, theme: { rem } }, side, i) {
 function drawNodes(pen, { events, step_s }, side, i, boxes, selectedNode) {
   const { rem } = pen.theme,
     { nodes } = side.frames[i],
-    joins = events.filter(
-      event => event.kind === 'node_join' && affectsSide(event, side) && event.from_s > i * step_s,
-    ),
+    joins = events.filter(event => event.kind === 'node_join' && event.from_s > i * step_s),
     notStarted = joins.flatMap(event => expandIds(event.ids));
   boxes.forEach(({ x, y, width, height, center }, id) => {
     const node = nodes[id],

@@ -9,16 +9,12 @@
 
 mod requests;
 
-use std::collections::VecDeque;
-
 use bevy_ecs::prelude::Resource;
 use bevy_ecs::system::SystemParam;
 
 use super::prelude::*;
-use super::selection::single_event::NodeEvent;
 use super::selection::{NodeColumns, NodeData};
 use crate::config::{MAX_TICK_NS, Scenario};
-use crate::node::traffic::Arrival;
 use crate::policy::view::Freshness;
 use crate::util::time::Nanos;
 use crate::util::time_grid::TimeGrid;
@@ -32,20 +28,12 @@ const ARRIVALS_PER_SLOT: f64 = 5.0;
 /// The state of the event loop between its steps.
 #[derive(Resource, Debug)]
 pub(crate) struct EventLoop {
-    /// A lower bound for the time of the next event or control step.
-    pub(crate) next_ns: Nanos,
-    /// Whether the fleet is one of several tiers, whose events [`crate::engine::tiers`] interleaves.
-    pub(crate) is_tier: bool,
     /// The slot of the timing wheels after the one that is open.
     next_slot: u64,
-    /// The shortest network delay.
-    min_delay_ns: Nanos,
     /// How far the servers may run ahead of the nodes.
     lookahead_ns: Nanos,
     /// The earliest wakeup time of any node, and that node.
     next_wakeup: (Nanos, u32),
-    /// Requests from the calling tier in order of arrival, each with its node.
-    calls: VecDeque<(Arrival, u32)>,
     freshness: Freshness,
 }
 
@@ -61,68 +49,30 @@ impl EventLoop {
         let slot_ns = (arrivals * 1e9 / scenario.arrivals_per_s()) as Nanos;
         params.context.ticks =
             TimeGrid::new(slot_ns.clamp(1, MAX_TICK_NS), params.ticks.quantum_ns);
-        let min_delay_ns = scenario.engine.tick_ns;
         Self {
-            next_ns: 0,
-            is_tier: false,
             next_slot: 0,
-            min_delay_ns,
             // An overload crash triggers a control step, and no server may be past it by then.
             lookahead_ns: if params.can_crash_from_overload() {
                 0
             } else {
-                min_delay_ns
+                scenario.engine.tick_ns
             },
             next_wakeup: (0, 0),
-            calls: VecDeque::new(),
             freshness: Freshness::on_boundary(params, 0),
         }
     }
 
-    /// Queues a request from the calling tier for `node`.
-    pub(crate) fn push_call(&mut self, node: u32, call: Arrival) {
-        let order = |call: &Arrival| (call.at_ns, call.origin, call.work);
-        if self
-            .calls
-            .back()
-            .is_none_or(|(last, _)| order(last) < order(&call))
-        {
-            return self.calls.push_back((call, node));
-        }
-        let position = self
-            .calls
-            .partition_point(|(other, _)| order(other) < order(&call));
-        self.calls.insert(position, (call, node));
-    }
-
     /// Records that `node` has work to do at `at_ns`.
-    pub(crate) fn wake_node(&mut self, node: u32, at_ns: Nanos) {
+    fn wake_node(&mut self, node: u32, at_ns: Nanos) {
         if at_ns < self.next_wakeup.0 {
             self.next_wakeup = (at_ns, node);
-        }
-    }
-
-    /// Takes the wakeup or the call that is due at `at_ns`, and returns it with its node.
-    #[inline]
-    fn take_wakeup_or_call(&mut self, at_ns: Nanos) -> (u32, NodeEvent<'static>) {
-        match self.calls.pop_front_if(|_| at_ns < self.next_wakeup.0) {
-            Some((call, node)) => (node, NodeEvent::Call(call)),
-            None => (self.next_wakeup.1, NodeEvent::Wakeup),
         }
     }
 }
 
 /// Processes the request events up to the next control step.
 pub(crate) fn event_loop(fetched: EventLoopParams<'_, '_>) {
-    let mut fleet = EventLoopFleet::new(fetched);
-    // The other tiers must first see the effects of the control step. Running until time 0 only
-    // finds the next event.
-    let until_ns = if fleet.event_loop.is_tier {
-        0
-    } else {
-        Nanos::MAX
-    };
-    fleet.run_requests(until_ns);
+    EventLoopFleet::new(fetched).run_requests();
 }
 
 /// Everything that the event loop reads and writes.
@@ -139,28 +89,28 @@ pub(crate) struct EventLoopParams<'w, 's> {
 }
 
 /// [`EventLoopParams`] as plain references and slices.
-pub(in crate::engine) struct EventLoopFleet<'w> {
+struct EventLoopFleet<'w> {
     /// The parameters of the run.
-    pub(crate) params: &'w RunParams,
+    params: &'w RunParams,
     /// The current tick, and when the next control step is due.
-    pub(crate) clock: &'w mut Clock,
+    clock: &'w mut Clock,
     /// The state that the event loop keeps between steps.
-    pub(crate) event_loop: &'w mut EventLoop,
+    event_loop: &'w mut EventLoop,
     /// The buffers of the only task.
-    pub(crate) workers: &'w mut Workers,
+    workers: &'w mut Workers,
     links: &'w Links,
     cookies: &'w LastServers,
     /// The servers, in a single shard.
-    pub(crate) servers: &'w mut [Servers],
+    servers: &'w mut [Servers],
     responses: &'w mut [Responses],
     /// The components of the nodes.
-    pub(crate) nodes: NodeColumns<'w>,
+    nodes: NodeColumns<'w>,
 }
 
 impl<'w> EventLoopFleet<'w> {
     /// Unwraps the system parameters.
     #[inline]
-    pub(crate) fn new(fetched: EventLoopParams<'w, '_>) -> Self {
+    fn new(fetched: EventLoopParams<'w, '_>) -> Self {
         let (servers, responses) = columns(fetched.shards);
         Self {
             params: fetched.params.into_inner(),

@@ -14,21 +14,18 @@ use crate::util::time::Nanos;
 
 impl EventLoopFleet<'_> {
     /// Processes the request events before the next control step.
-    ///
-    /// In a multi-tier run, it also stops at `until_ns`, after which another fleet can affect this
-    /// one. It likewise stops one network delay after it has produced a message for another fleet.
-    pub(crate) fn run_requests(&mut self, until_ns: Nanos) {
+    pub(super) fn run_requests(&mut self) {
         if self.params.request_loop.is_fast_path {
             self.run_fast_path();
         } else if self.params.has_load_signals {
-            self.run_general_loop::<true>(until_ns);
+            self.run_general_loop::<true>();
         } else {
-            self.run_general_loop::<false>(until_ns);
+            self.run_general_loop::<false>();
         }
     }
 
     /// Merges the events of servers and nodes in time order.
-    fn run_general_loop<const HAS_SIGNALS: bool>(&mut self, mut until_ns: Nanos) {
+    fn run_general_loop<const HAS_SIGNALS: bool>(&mut self) {
         let mut nodes = self.nodes.reborrow();
         let servers = &mut self.servers[0];
         let responses = &mut self.responses[0];
@@ -40,7 +37,7 @@ impl EventLoopFleet<'_> {
         let links = self.links;
         let cookies = self.cookies;
 
-        until_ns = until_ns.min(clock.next_tick_ns());
+        let mut until_ns = clock.next_tick_ns();
         let lookahead_ns = state.lookahead_ns;
         // Makes a control step due on the boundary after `at_ns`, and returns its time.
         let mut request_control = |at_ns: Nanos| {
@@ -62,13 +59,9 @@ impl EventLoopFleet<'_> {
             let mut limit_ns = until_ns.min(end_ns);
             let mut server_event_ns = time_of(servers.next_offset_ns());
             let mut response_ns = next_response_ns(responses);
-            let next_ns = loop {
+            loop {
                 let outbox = &mut worker.outbox.by_shard[0];
                 let attempt_ns = time_of(outbox.first(Dispatch::precedes).map(|a| a.offset_ns));
-                let call_ns = state
-                    .calls
-                    .front()
-                    .map_or(Nanos::MAX, |(call, _)| call.at_ns);
                 let server_ns = attempt_ns.min(server_event_ns);
                 let signal_ns = if HAS_SIGNALS {
                     time_of(responses.next_signal_offset_ns())
@@ -76,7 +69,7 @@ impl EventLoopFleet<'_> {
                     Nanos::MAX
                 };
                 let message_ns = signal_ns.min(response_ns);
-                let node_ns = message_ns.min(call_ns).min(state.next_wakeup.0);
+                let node_ns = message_ns.min(state.next_wakeup.0);
                 if server_ns < limit_ns && server_ns < node_ns.saturating_add(lookahead_ns) {
                     // A server's own event comes before a simultaneous attempt.
                     let uses_event_model = if attempt_ns < server_event_ns {
@@ -93,12 +86,6 @@ impl EventLoopFleet<'_> {
                     if servers.has_overload_crashes() {
                         until_ns = until_ns.min(request_control(server_ns));
                     }
-                    if servers
-                        .outgoing_calls()
-                        .is_some_and(|calls| !calls.is_empty())
-                    {
-                        until_ns = until_ns.min(server_ns + state.min_delay_ns);
-                    }
                 } else if node_ns < limit_ns {
                     let signal;
                     let (id, event) = if HAS_SIGNALS && node_ns == signal_ns {
@@ -109,7 +96,7 @@ impl EventLoopFleet<'_> {
                         response_ns = next_response_ns(responses);
                         (response.node, NodeEvent::Response(response))
                     } else {
-                        state.take_wakeup_or_call(node_ns)
+                        (state.next_wakeup.1, NodeEvent::Wakeup)
                     };
                     state.freshness.renew(params, node_ns);
                     let freshness = &state.freshness;
@@ -131,16 +118,12 @@ impl EventLoopFleet<'_> {
                     } else {
                         state.wake_node(id, nodes.wakeup[id as usize].requests_ns);
                     }
-                    if !worker.ended_calls.is_empty() {
-                        until_ns = until_ns.min(node_ns + state.min_delay_ns);
-                    }
                 } else {
-                    break server_ns.min(node_ns);
+                    break;
                 }
                 limit_ns = limit_ns.min(until_ns);
-            };
+            }
             if end_ns >= until_ns {
-                state.next_ns = next_ns.min(end_ns).min(clock.next_tick_ns());
                 return;
             }
             worker.outbox.by_shard[0].open(state.next_slot);

@@ -27,7 +27,7 @@ impl BalancerStep<'_, dyn Policy> {
         request.connection = connections.assign(self.params, origin, arrived_ns);
         request.work = self.params.work_with_key(work, key, origin);
         if self.params.hashes_sessions {
-            request.key = origin.id();
+            request.key = origin.session().id();
         }
         connections.server(request.connection, arrived_ns)
     }

@@ -15,7 +15,7 @@
 use super::BalancerStep;
 use super::request_lifecycle::AttemptKind;
 use crate::config::{Avoid, RetryConcurrency};
-use crate::model::failure::{FailureKind, call_status};
+use crate::model::failure::FailureKind;
 use crate::model::node_frame::MessageKind;
 use crate::node::requests::InFlight;
 use crate::node::requests::attempts::Attempt;
@@ -48,7 +48,7 @@ impl BalancerStep<'_, dyn Policy> {
             None
         };
         let Some(start_ns) = start_ns else {
-            return self.pass_on_failure(at_ns, slot, kind);
+            return self.fail_request(at_ns, slot, kind.outcome());
         };
         self.in_flight.record_retry(slot);
         if start_ns == at_ns {
@@ -80,14 +80,6 @@ impl BalancerStep<'_, dyn Policy> {
         self.is_retryable(slot, kind)
             && attempts.history(slot).retries + 1 < self.view.known_count()
             && rules.is_before_deadline(at_ns - attempts.first_sent_ns(slot))
-    }
-
-    /// Ends the request in `slot` with the failure of its last attempt.
-    fn pass_on_failure(&mut self, at_ns: Nanos, slot: u32, kind: FailureKind) {
-        let last = self.in_flight.attempts.history(slot).newest();
-        let request = self.close_request(slot);
-        let status = call_status(kind.outcome(), Some(kind));
-        self.end_with_status(at_ns, &request, (kind.outcome(), status), Some(&last));
     }
 
     /// Returns the start time of a request's retry, unless a deadline or a limit prevents it.
@@ -157,7 +149,7 @@ impl BalancerStep<'_, dyn Policy> {
             Avoid::Redraw(draws) => self.redraw(at_ns, slot, draws),
         });
         let Some(server) = server else {
-            return self.pass_on_failure(at_ns, slot, kind);
+            return self.fail_request(at_ns, slot, kind.outcome());
         };
         self.counters.retried += 1;
         self.counters.extra_attempts.retried_for[kind.counter_index()] += 1;

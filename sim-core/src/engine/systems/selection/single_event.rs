@@ -6,7 +6,6 @@ use super::{
 use crate::messages::load_signal::SignalMessage;
 use crate::messages::{Dispatch, Response};
 use crate::node::counters::WorkerBuffers;
-use crate::node::traffic::Arrival;
 use crate::policy::{Policy, with_policy};
 use crate::util::time::Nanos;
 
@@ -19,8 +18,6 @@ pub(crate) enum NodeEvent<'a> {
     Response(Response),
     /// The time in the node's `NextWakeup` is reached. The reason may no longer exist.
     Wakeup,
-    /// A server of the calling tier sends a request.
-    Call(Arrival),
 }
 
 /// Processes one event in the general loop. Returns whether the node has left work for the next
@@ -89,7 +86,6 @@ impl BalancerStep<'_, dyn Policy> {
             NodeEvent::Wakeup if self.next_timer_ns() == at_ns => return self.on_next_timer(at_ns),
             NodeEvent::Wakeup if self.traffic.next_ns() == at_ns => self.traffic.take(),
             NodeEvent::Wakeup => return,
-            NodeEvent::Call(arrival) => arrival,
         };
         if !self.params.is_bad_request(arrival.work) {
             self.counters.record_arrival(self.params, at_ns);

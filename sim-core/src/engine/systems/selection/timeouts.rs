@@ -1,8 +1,7 @@
-//! Requests that are abandoned, because they timed out or their caller canceled them.
+//! Requests that are abandoned because they timed out.
 
 use super::BalancerStep;
 use crate::messages::Status;
-use crate::model::origin::CallerId;
 use crate::model::result::RequestOutcome;
 use crate::node::health::Blame;
 use crate::node::requests::attempts::Attempt;
@@ -45,18 +44,6 @@ impl BalancerStep<'_, dyn Policy> {
         self.end_attempt(at_ns, slot, attempt, status, false);
         if self.params.workload.attempts.cancel_on_timeout {
             self.cancel(at_ns, attempt);
-        }
-    }
-
-    /// Cancels the request of a server in the calling tier, unless it has already ended.
-    #[cold]
-    pub(super) fn on_caller_canceled(&mut self, at_ns: Nanos, caller: CallerId) {
-        let callers = self.in_flight.callers.as_ref();
-        if let Some(&slot) = callers.and_then(|callers| callers.get(&caller.id())) {
-            return self.time_out(at_ns, slot, Blame::None);
-        }
-        if let Some(request) = self.in_flight.waiting.remove(caller) {
-            self.end(at_ns, &request, RequestOutcome::TimedOut, None);
         }
     }
 }

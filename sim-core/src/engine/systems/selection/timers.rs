@@ -58,7 +58,7 @@ impl BalancerStep<'_, dyn Policy> {
             number,
             slot,
         } = *timer;
-        if !matches!(kind, TimerKind::Deadline | TimerKind::CallerCanceled)
+        if kind != TimerKind::Deadline
             && let Some(at_ns) = self.resumes_ns(at_ns)
         {
             return self.in_flight.timers.set(Timer { at_ns, ..*timer });
@@ -72,7 +72,6 @@ impl BalancerStep<'_, dyn Policy> {
                     Blame::server_if(self.params.workload.attempts.deadline_counts_as_failure());
                 self.time_out(at_ns, slot, blame);
             }
-            TimerKind::CallerCanceled => self.on_caller_canceled(at_ns, timer.caller()),
             TimerKind::Retry => {
                 self.end_backoff(slot);
                 self.retry(at_ns, slot);
