@@ -1,10 +1,13 @@
 //! Runs simulations for commands: shows the progress, stops on a signal, and reports errors.
 
+use std::path::Path;
+
 use lbsim_report::error::{CliError, EXIT_TEMPORARY};
 use lbsim_runner::error::StoreError;
-use lbsim_runner::results_dir;
+use lbsim_runner::results_dir::{self, Access, Lock};
 use lbsim_runner::runs::Runs;
 use lbsim_runner::simulate::Task;
+use lbsim_runner::sweep::plan::Plan;
 use sim_core::UserError;
 
 use crate::terminal::progress::{ProgressDisplay, while_running};
@@ -19,6 +22,17 @@ pub fn store_error(error: StoreError) -> CliError {
     CliError::new(EXIT_TEMPORARY, UserError::from(error).with_help(help))
 }
 
+/// Opens the results directory `out`. The caller keeps the lock until it has written all files.
+pub fn open_results(out: &Path, plan: &Plan, access: Access) -> Result<Lock, CliError> {
+    let on_wait = || {
+        print_status(format_args!(
+            "Waiting for another command that uses `{}`.",
+            out.display()
+        ));
+    };
+    results_dir::open(out, plan, access, on_wait).map_err(store_error)
+}
+
 /// Executes a task, and shows its progress unless `is_quiet` is set. Fails if a signal stops it.
 pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
     // The total is unknown in a search, which has a run cache.
@@ -29,14 +43,10 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
         (false, false) => ProgressDisplay::Count,
     };
     let Task {
-        plan,
         results_dir: out,
         executor,
         ..
     } = *task;
-    if let Some(out) = out {
-        results_dir::open(out, plan).map_err(store_error)?;
-    }
     let interruption = signals::install_handlers(&executor.stop)?;
     let runs = while_running(&executor.progress, display, || task.run());
     let runs = runs.map_err(store_error)?;

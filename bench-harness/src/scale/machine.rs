@@ -17,8 +17,8 @@ pub struct Machine {
     release: bool,
     /// The version of lbsim and a digest of the source of its engine.
     engine: &'static str,
-    /// The value of `LBSIM_COMMIT` at build time, or `unknown`.
-    commit: &'static str,
+    /// The value of `LBSIM_COMMIT` at build time, if it was set.
+    commit: Option<&'static str>,
 }
 
 impl Machine {

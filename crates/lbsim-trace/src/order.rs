@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use sim_core::UserError;
-use sim_core::model::trace::TimeOrigin;
 
-use super::formats::{Request, request};
 use super::log::BadLine;
 use super::reader::{MAX_CHECKED_LINES, Reader, TraceFile};
+use super::request::Request;
 
 /// Maximum number of requests that are sorted in memory. They take less than 2 GB.
 const MAX_SORTED: usize = 20_000_000;
@@ -20,7 +19,7 @@ pub type RequestStream = Box<dyn FnMut() -> Result<Option<Request>, UserError> +
 pub fn stream_requests(mut reader: Reader) -> RequestStream {
     let mut last_ns = i64::MIN;
     Box::new(move || {
-        while let Some((at_ns, record)) = reader.next(request)? {
+        while let Some((at_ns, record)) = reader.next()? {
             if at_ns >= last_ns {
                 last_ns = at_ns;
                 return Ok(Some((at_ns, record)));
@@ -55,7 +54,7 @@ impl Sorted {
         let (mut first_ns, mut last_ns) = (i64::MAX, i64::MIN);
         // In an ordered file, errors are left to the replay, which may end before it reaches them.
         while (first_unordered.is_some() || reader.skipped.lines < MAX_CHECKED_LINES)
-            && let Ok(Some((at_ns, _))) = reader.next(request)
+            && let Ok(Some((at_ns, _))) = reader.next()
         {
             if at_ns < last_ns {
                 first_unordered.get_or_insert_with(|| reader.location().error(too_many()));
@@ -70,15 +69,10 @@ impl Sorted {
         let Some(too_many) = first_unordered else {
             return Ok(None);
         };
-        let start_ns = if config.origin() == TimeOrigin::Zero {
-            0
-        } else {
-            first_ns
-        };
         let mut reader = file.read()?;
         let mut requests = Vec::new();
-        while let Some((at_ns, record)) = reader.next(request)? {
-            let after_ns = at_ns.abs_diff(start_ns);
+        while let Some((at_ns, record)) = reader.next()? {
+            let after_ns = at_ns.abs_diff(first_ns);
             if config
                 .window_ns
                 .is_none_or(|(from, to)| (from..to).contains(&after_ns))

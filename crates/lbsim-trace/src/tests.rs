@@ -1,10 +1,10 @@
 //! Tests of bad lines, loops, compressed files and random input. `tests/all/trace.rs` tests the
 //! formats.
 
+use std::fmt::Write as _;
 use std::io::Write;
 
 use proptest::prelude::*;
-use sim_core::config::{CsvColumns, TraceFormat};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use super::order::stream_requests;
@@ -14,20 +14,24 @@ fn open(path: &Path) -> io::Result<Source> {
     Ok(Box::new(std::fs::File::open(path)?))
 }
 
-/// Returns a CSV format with the columns `at` in seconds, `work` in milliseconds and `user`. It
+/// Returns the settings for a CSV file with the columns `at` in seconds, `work` in milliseconds and `user`. It
 /// allows any number of bad lines.
 fn csv() -> TraceConfig {
-    let columns = CsvColumns {
-        time: "at".into(),
-        time_unit_ns: SECOND,
-        service_time: Some("work".into()),
-        service_time_unit_ns: MILLISECOND,
-        key: Some("user".into()),
-        ..CsvColumns::default()
-    };
     TraceConfig {
+        time: Some("at".into()),
+        time_unit_ns: Some(SECOND),
+        service_time: TraceField::Named("work".into()),
+        service_time_unit_ns: Some(MILLISECOND),
+        ..detected()
+    }
+}
+
+/// Like [`csv`], but states no fields.
+fn detected() -> TraceConfig {
+    TraceConfig {
+        file: "shop.csv".into(),
         bad_lines_max: 1.0,
-        ..trace_in("shop.csv", TraceFormat::Csv(columns))
+        ..TraceConfig::default()
     }
 }
 
@@ -83,7 +87,7 @@ fn bad_lines_are_reported_and_skipped() {
             1,
             "shop.csv:2: the value of field `at` is not a valid time",
         ),
-        ("1,1\n2,1,a\n", 1, "shop.csv:2: the line has 2 of 3 fields"),
+        ("1\n2,1,a\n", 1, "shop.csv:2: the line has 1 of 2 fields"),
         (
             "9999999999,1,a\n2,1,a\n",
             1,
@@ -91,9 +95,9 @@ fn bad_lines_are_reported_and_skipped() {
         ),
         // An open quote ends with its line.
         (
-            "1,\"1,a\n2,1,a\n3,1,\"a,\"\"b\"\n",
+            "\"1,1,a\n2,1,a\n3,1,\"a,\"\"b\"\n",
             2,
-            "shop.csv:2: the line has 2 of 3 fields",
+            "shop.csv:2: the line has 1 of 2 fields",
         ),
         (
             &format!("1,1,{}\n2,1,a\n", "a".repeat(1 << 20)),
@@ -130,22 +134,18 @@ fn bad_lines_are_reported_and_skipped() {
 /// Two ordered logs in one file, as from `cat a b`.
 #[test]
 fn joined_logs_are_replayed_in_order_of_time() {
-    for (format, log, requests) in [
-        ("csv", "at,work,user\n0,1,a\n1,1,a\n2.5,1,a\n", 3),
-        ("access_log", "start_s,took_s\n0,0.5\n1,0.5\n", 2),
-        ("access_log", "start_s,took_s\n0.5,0.5\n1.5,0.5\n", 2),
+    for (mut config, log, requests) in [
+        (csv(), "at,work,user\n0,1,a\n1,1,a\n2.5,1,a\n", 3),
+        (detected(), "start_s,took_s\n0,0.5\n1,0.5\n", 2),
+        (detected(), "start_s,took_s\n0.5,0.5\n1.5,0.5\n", 2),
     ] {
-        let mut config = csv();
-        if format != "csv" {
-            config.format = TraceFormat::named(format).expect("a format");
-        }
         let [single, joined] =
             [log.to_owned(), log.repeat(2)].map(|text| read(text.as_bytes(), &config, 99));
         assert_eq!(
             (single.times.len(), joined.times.len(), joined.error),
             (requests, 2 * requests, None)
         );
-        assert!(joined.times.is_sorted(), "{format}: {:?}", joined.times);
+        assert!(joined.times.is_sorted(), "{log}: {:?}", joined.times);
         assert_eq!(
             (joined.skipped.lines, joined.skipped.skipped_count()),
             (2 * requests as u64, 0)
@@ -157,14 +157,35 @@ fn joined_logs_are_replayed_in_order_of_time() {
         assert_eq!(
             times.len(),
             if is_spread { 2 * requests } else { requests },
-            "{format}"
+            "{log}"
         );
         config.window_ns = Some((0, 2 * SECOND));
         assert_eq!(
             read(log.repeat(2).as_bytes(), &config, 99).times.len() % 2,
             0,
-            "{format}"
+            "{log}"
         );
+    }
+}
+
+/// Whole seconds are spread randomly, which must not make the file count as unsorted.
+#[test]
+fn a_sorted_table_is_streamed() {
+    for (header, step) in [("timestamp,duration_ms", 0.25), ("time_s,took_ms", 0.1_f64)] {
+        let mut text = format!("{header}\n");
+        for index in 0..100 {
+            let time = 1_795_514_400.0 + f64::from(index) * step;
+            let time = if step < 0.25 { time.floor() } else { time };
+            writeln!(text, "{time},{}", index % 7 * 900).expect("memory");
+        }
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        file.write_all(text.as_bytes()).expect("written");
+        let traces = Traces::new(open);
+        let sorted = traces.sorted(&traces.file(file.path(), detected()));
+        assert!(sorted.expect("readable").is_none(), "{header}");
+        let mut times = read(text.as_bytes(), &detected(), usize::MAX).times;
+        times.dedup();
+        assert_eq!(times.len(), 100, "{header}");
     }
 }
 
@@ -172,7 +193,7 @@ fn joined_logs_are_replayed_in_order_of_time() {
 #[test]
 fn late_lines_of_a_stream_are_reported() {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
-    file.write_all(b"at,work,user\n2,1,a\n1,1,a\n3,1,a\n")
+    file.write_all(b"at,work,user\n2.0,1,a\n1,1,a\n3,1,a\n")
         .expect("written");
     let path = file.path().to_owned();
     let file = TraceFile {
@@ -195,17 +216,13 @@ fn late_lines_of_a_stream_are_reported() {
 
 #[test]
 fn a_trace_without_requests_is_an_error() {
-    for &format in TraceFormat::WORDS {
-        let mut config = csv();
-        if format != "csv" {
-            config.format = TraceFormat::named(format).expect("a format");
-        }
+    for config in [csv(), detected()] {
         for text in [&[""][..], &PIECES[..3]].concat() {
             let Read { times, error, .. } = read(text.as_bytes(), &config, 9);
-            assert!(times.is_empty() && error.is_some(), "{format}: {text}");
+            assert!(times.is_empty() && error.is_some(), "{text}");
         }
     }
-    let all = "at,work,user\n".to_owned() + &"0,1,a\n".repeat(1_010);
+    let all = "at,work,user\n".to_owned() + &"0.0,1,a\n".repeat(1_010);
     let error = read(all.as_bytes(), &csv(), usize::MAX)
         .error
         .expect("too many");
@@ -215,7 +232,7 @@ fn a_trace_without_requests_is_an_error() {
 #[test]
 fn the_rate_of_a_trace_is_measured() {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
-    file.write_all(b"at,work,user\n1,1,a\n2,1,a\n3,1,a\n")
+    file.write_all(b"at,work,user\n1.0,1,a\n2,1,a\n3,1,a\n")
         .expect("written");
     let rate =
         |config: &TraceConfig, end_s| Traces::new(open).rate(file.path(), config, end_s * SECOND);
@@ -224,10 +241,10 @@ fn the_rate_of_a_trace_is_measured() {
         scale_rate: 10.0,
         ..csv()
     };
-    assert_eq!(rate(&csv(), 3), Ok(Some(2.0 / 3.0)));
-    assert_eq!(rate(&csv(), 100), Ok(Some(3.0 / 4.5)));
-    let measured = rate(&fast, 100).expect("readable").expect("a file");
-    assert!((measured - 0.75).abs() < 0.01, "{measured}");
+    assert_eq!(rate(&csv(), 2), Ok(1.0));
+    assert_eq!(rate(&csv(), 100), Ok(1.0));
+    let measured = rate(&fast, 100).expect("readable");
+    assert!((measured - 1.0).abs() < 0.01, "{measured}");
 }
 
 /// A file with only bad lines is rejected early.
@@ -245,25 +262,23 @@ fn unusable_files_are_rejected() {
         "{skipped}"
     );
     let window = TraceConfig {
-        window_ns: Some((0, SECOND)),
+        window_ns: Some((SECOND, 2 * SECOND)),
         ..csv()
     };
     for (text, config, message) in [
         (
             "when,work\n",
             csv(),
-            "shop.csv: the first line names no field `at`",
+            "shop.csv: no field `at` with values was found",
         ),
         (
             "at,work,user\n5,1,a\n",
             window,
-            "shop.csv: no requests in the window from 0 s to 1 s",
+            "shop.csv: no requests in the window from 1 s to 2 s",
         ),
     ] {
-        assert_eq!(
-            read(text.as_bytes(), &config, 1).error.as_deref(),
-            Some(message)
-        );
+        let error = read(text.as_bytes(), &config, 1).error.expect(message);
+        assert!(error.starts_with(message), "{error}");
     }
     let file = Traces::new(open).open(Path::new("no/such/file"), &csv());
     assert!(
@@ -276,7 +291,7 @@ fn unusable_files_are_rejected() {
 
 #[test]
 fn a_loop_starts_again_at_the_end_of_its_window() {
-    let text = b"at,work,user\n0,1,a\n1,1,a\n3,1,a\nx,1,a\n";
+    let text = b"at,work,user\n0.0,1,a\n1,1,a\n3,1,a\nx,1,a\n";
     // Without a window, a mean gap of 1.5 s follows the last arrival.
     let mut config = TraceConfig {
         repeat: true,
@@ -310,10 +325,9 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
             .contains("too short to repeat")
     );
     let calls = b"end_s,duration_s\n4.5,3\n3.5,1\n";
-    let format = TraceFormat::named("access_log").expect("a format");
     let sorted = TraceConfig {
         repeat: true,
-        ..trace_in("t", format)
+        ..detected()
     };
     assert_eq!(
         read(calls, &sorted, 4).times,
@@ -370,7 +384,7 @@ proptest! {
         ], 0..12),
         is_compressed in any::<bool>(),
         damage in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
-        format in 0..TraceFormat::WORDS.len(),
+        is_stated in any::<bool>(),
         window in any::<bool>(),
         repeat in any::<bool>(),
     ) {
@@ -380,10 +394,7 @@ proptest! {
             let index = index.index(bytes.len());
             bytes[index] = byte;
         }
-        let mut config = csv();
-        if TraceFormat::WORDS[format] != "csv" {
-            config.format = TraceFormat::named(TraceFormat::WORDS[format]).expect("a format");
-        }
+        let mut config = if is_stated { csv() } else { detected() };
         config.window_ns = window.then_some((0, 5 * SECOND));
         config.repeat = repeat;
         let read = read(&bytes, &config, 200);
@@ -392,13 +403,5 @@ proptest! {
             let skipped = read.skipped;
             prop_assert_eq!(skipped.lines, read.times.len() as u64 + skipped.skipped_count());
         }
-    }
-}
-
-fn trace_in(file: &str, format: TraceFormat) -> TraceConfig {
-    TraceConfig {
-        file: file.to_owned(),
-        format,
-        ..TraceConfig::default()
     }
 }

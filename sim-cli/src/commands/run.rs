@@ -13,6 +13,7 @@ use lbsim_report::format::join_with_and;
 use lbsim_report::{json, text};
 use lbsim_runner::files;
 use lbsim_runner::journal::JOURNAL_DIR;
+use lbsim_runner::results_dir::Access;
 use lbsim_runner::simulate::Shard;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
@@ -20,6 +21,7 @@ use sim_core::config::CustomPolicy;
 use super::pipeline::{CommandResults, SharedArgs};
 use super::setup::PlannedSetup;
 use super::sweep::is_results_directory;
+use crate::simulate::open_results;
 use crate::terminal;
 
 #[derive(clap::Args)]
@@ -72,6 +74,10 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     if let Some(log) = &args.log {
         files::check_replaceable(log, request_log::HEADER)?;
     }
+    let _lock = match &shared.out {
+        Some(out) => Some(open_results(out, &planned.plan, Access::default())?),
+        None => None,
+    };
     let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
     let command = CommandResults::new(shared, planned, &runs)?;
     let results = &command.results;

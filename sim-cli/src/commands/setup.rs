@@ -14,14 +14,15 @@ use lbsim_runner::results::Inputs;
 use lbsim_runner::study::{Document, Study};
 use lbsim_runner::sweep::changes::Changes;
 use lbsim_runner::sweep::file::TRAFFIC;
-use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP, trace_summary};
+use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, Fault, FaultKind, Origin};
+use sim_core::model::trace::TRACE_KEY;
 use sim_core::settings::units::format_duration;
 use sim_core::settings::{Value, join};
 
 use crate::input::ScenarioInput;
-use crate::options::{Options, describe_assumed};
+use crate::options::{Options, describe_assumed, ignore_service_times};
 
 const FAILOVER_DELAY: &str = "nodes.failover_delay";
 
@@ -89,6 +90,7 @@ impl Setup {
     fn try_plan(&self) -> Result<Plan, PlanErrors> {
         let ScenarioInput { file, text, .. } = &self.input;
         let mut inputs = Inputs {
+            source: identify(file),
             changes: self.changes.clone(),
             ..Inputs::default()
         };
@@ -127,6 +129,7 @@ impl Setup {
     /// Validates all points, and plans their runs.
     pub fn plan(self) -> Result<PlannedSetup, CliError> {
         let mut plan = self.try_plan().map_err(|errors| self.error(errors))?;
+        self.check_service_times(&plan)?;
         // In a grid, a point that is too large fails alone, and reading a trace for each would be slow.
         if !plan.is_grid {
             // The policies of a scenario share it, so its trace is read once.
@@ -165,18 +168,24 @@ impl Setup {
         })
     }
 
-    /// Returns the overrides that state the length and the mean service time of a trace that sets the
-    /// duration. Code that makes no plan would not know them.
-    pub fn trace_overrides(&self) -> Vec<(String, String)> {
-        match self.try_plan() {
-            Ok(plan) if plan.default_times.contains(DURATION) => {
-                let summary = trace_summary(&plan.specs[0].study).into_iter();
-                summary
-                    .map(|(key, value)| (key, value.to_string()))
-                    .collect()
-            }
-            _ => Vec::new(),
+    /// Fails if a trace has no service times, and those of the built-in scenario would take their place
+    /// although the user has not asked for that.
+    fn check_service_times(&self, plan: &Plan) -> Result<(), UserError> {
+        let mut summaries = plan.inputs.trace_summaries.values();
+        if let Some(summary) = summaries.find(|it| it.layout.service_time.is_none())
+            && self.is_built_in
+            && !self.changes.affects("servers.0.service_time")
+            && let Some(settings) = self.input.settings()
+            && ignore_service_times(&self.changes.preview(&settings)).is_some()
+        {
+            return Err(UserError::new("no field with response times was found")
+                .in_file(&summary.file)
+                .with_help("state them with --service-time")
+                .with_help(format!(
+                    "or name their field: --set {TRACE_KEY}.service_time=FIELD"
+                )));
         }
+        Ok(())
     }
 
     /// Returns the keys and values that turn the file into the one scenario that the options describe.
@@ -196,7 +205,11 @@ impl Setup {
                 .with_help("give one, or compare them with `lbsim sweep`")
                 .into());
         }
-        match self.try_plan() {
+        let planned = self.try_plan();
+        if let Ok(plan) = &planned {
+            self.check_service_times(plan)?;
+        }
+        match planned {
             Ok(_) if axes.is_empty() => {}
             // The axis is a factor of the traffic, which changes some keys of the scenario.
             Ok(plan) => {
@@ -215,6 +228,15 @@ impl Setup {
         }
         Ok(overrides)
     }
+}
+
+/// Returns the same path for all spellings of `file`. It survives a move of the working directory.
+fn identify(file: &Path) -> String {
+    let (Ok(path), Ok(directory)) = (file.canonicalize(), Path::new(".").canonicalize()) else {
+        return file.display().to_string();
+    };
+    let relative = path.strip_prefix(directory).unwrap_or(&path);
+    relative.display().to_string()
 }
 
 /// Names the failover delay if a load balancer crashes, because the errors are proportional to it.

@@ -22,9 +22,9 @@ fn full_device() -> Stdio {
 #[test]
 fn unwritable_output_streams_are_handled() {
     let sandbox = Sandbox::new("name = \"s\"\nbase = \"b.toml\"\n[axes]\nnodes.count = [1, 2]\n");
-    let trace = "arrivals.trace = { file = \"trace.csv\" }\n";
+    let trace = "arrivals.trace = { file = \"trace.csv\", loop = true }\n";
     sandbox.write("b.toml", &[FLEET, trace].concat());
-    sandbox.write("trace.csv", "t_us\n0\n5\nx\n"); // So all runs fail.
+    sandbox.write("trace.csv", "t_us\n0\n"); // It is too short to repeat, so all runs fail.
     for (arguments, code) in [
         ("check nowhere.toml", 2),
         ("check b.toml --set nodes.count=0", 2),
@@ -58,7 +58,7 @@ fn unwritable_output_streams_are_handled() {
 #[test]
 fn traces_are_checked_before_a_run() {
     let sandbox = Sandbox::with_files(&[]);
-    sandbox.write("t.csv", "t_us\n500000\n1500000\n500000\n");
+    sandbox.write("t.csv", "t_us\n500000\n2000000\n500000\n");
     for (trace, expected) in [
         ("file = \"t.csv\"", Ok("1.5 req/s")),
         (
@@ -66,8 +66,8 @@ fn traces_are_checked_before_a_run() {
             Err("cannot read none.csv: No such file"),
         ),
         (
-            "file = \"t.csv\", time_unit = \"s\"",
-            Err("the first request arrives at 500000s"),
+            "file = \"t.csv\", time_unit = \"s\", window = \"1s..2000000s\"",
+            Err("the first request arrives at 1499"),
         ),
     ] {
         let text = format!("{FLEET}arrivals.trace = {{ {trace} }}\n");

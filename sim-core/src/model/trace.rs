@@ -1,4 +1,4 @@
-//! Settings for replaying recorded arrivals: the file, its format and its scaling.
+//! Settings for replaying recorded arrivals: the file, its fields and its scaling.
 
 use crate::settings::prelude::*;
 use crate::util::error::UserError;
@@ -7,11 +7,27 @@ use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 settings! {
     /// A recorded workload in a file, plain or compressed with gzip.
     pub struct TraceConfig {
-        /// File of recorded requests. They are assigned to the load balancers in turn.
+        /// File of recorded requests: an access log of NGINX, Apache, HAProxy or Envoy, JSON lines, or CSV
+        /// with a header. The format and the fields are detected, and `lbsim check` shows them.
         "file" => file: String = "requests.csv".to_owned(), NonEmptyText("a file, plain or .gz"), "required";
-        /// The format of the file.
-        format: TraceFormat = TraceFormat::Csv(CsvColumns::default()), format_keys;
-        /// Part of the trace to replay. The start of the window becomes time 0 of the run.
+        /// Field with the time of a request. In a text log, fields without a name are numbered from the
+        /// timestamp in brackets, which is 0.
+        "time" => time: Option<String> = None, optional(FieldName), "from the file";
+        /// Unit of `time`. Dates, Unix times and names such as `t_ms` need none. Other times with decimals
+        /// count as seconds.
+        "time_unit" => time_unit_ns: Option<Nanos> = None, optional(UNIT), "from the file";
+        /// Whether `time` is the start or the end of a request.
+        "stamp" => stamp: Option<Stamp> = None, optional(OneOf), "from the file";
+        /// Field with the service time of a request. With `off`, or if the file has none, the servers'
+        /// distributions are used.
+        "service_time" => service_time: TraceField = TraceField::Detected, FieldOrOff, "from the file";
+        /// Unit of `service_time`. It is required unless the values, the name of the field or the format
+        /// of the log give it.
+        "service_time_unit" => service_time_unit_ns: Option<Nanos> = None, optional(UNIT), "from the file";
+        /// Field with the key of a request, for hashing policies and caches. `path` and `client` select the
+        /// path and the client's address in any log.
+        "key" => key: TraceField = TraceField::Detected, FieldOrOff, "from the file";
+        /// Part of the trace to replay. It counts from the first request, and its start becomes time 0 of the run.
         "window" => window_ns: Option<(Nanos, Nanos)> = None,
             optional(CustomType {
                 unit: "time",
@@ -36,7 +52,7 @@ settings! {
             accepts_percent: false,
         });
         /// Time of the last request of the file or window, before `scale_rate`. It gives the default of
-        /// `duration`.
+        /// `duration`, and its upper limit unless the trace loops.
         "length" => length_ns: Option<Nanos> = None, optional(TIME), "read from the file";
         /// Mean of the recorded service times, before `scale_service_time`. It gives the capacity, and the
         /// defaults that follow from the service time.
@@ -45,105 +61,8 @@ settings! {
     }
 }
 
-/// Reads, writes or lists the `format` key and the CSV column keys, which are siblings of `file`.
-fn format_keys(format: &mut TraceFormat, keys: &mut KeyVisitor<'_, '_, '_>) {
-    if !matches!(
-        (&*format, &*keys),
-        (TraceFormat::Csv(_), KeyVisitor::Write(_))
-    ) {
-        let format = &mut *format;
-        rows! { keys;
-            /// Format of the file. Write a name, or `format.NAME` with parameters.
-            "format" => format = TraceFormat::Csv(CsvColumns::default()),
-                WithRangeText("csv or access_log", OneOf);
-        }
-    }
-    match (format, keys) {
-        (TraceFormat::Csv(columns), keys) => columns.keys(keys),
-        (format, KeyVisitor::Read(reader, section)) => {
-            for key in keys_of::<CsvColumns>() {
-                let Some(item) = section.get(reader, key) else {
-                    continue;
-                };
-                let error = reader.reject(
-                    &item,
-                    format!(
-                        "has no effect, because the format `{}` has fixed columns",
-                        format.word()
-                    ),
-                );
-                error.fix = Some("remove this key, or set format = \"csv\"".into());
-            }
-        }
-        _ => {}
-    }
-}
-
 settings! {
-    /// The format of a trace file. `data/traces/README.md` lists sources.
-    pub enum TraceFormat {
-        /// A CSV file with a header and named columns.
-        "csv" => Csv(columns: CsvColumns = CsvColumns::default(), NoKeys);
-        /// An access log of NGINX, Apache, HAProxy or Envoy, JSON lines or CSV. The format is detected
-        /// from its lines. Response times are used as service times even though they include queueing.
-        "access_log" => AccessLog {
-            /// Whether a line's timestamp is the end of the request (NGINX) or its start (Apache).
-            /// `auto`: follow the convention of the detected log format.
-            "stamp" => stamp: Option<Stamp> = None, WithRangeText("end, start or auto", OrWord("auto", OneOf));
-            /// Unit of the logged request duration. `auto`: infer it from the values. `off`:
-            /// ignore the durations and use the servers' service time distributions.
-            "request_time" => request_time_unit_ns: Option<Nanos> = Some(AUTO_UNIT),
-                WithRangeText("auto, ns, us, ms, s, min, off", OrWord(OFF, LOG_UNIT));
-            /// Field that is used as the request key: the request path or the client address.
-            "key" => key: LogKey = LogKey::Path, WithRangeText("path or client", OneOf);
-        };
-    }
-
-    /// The columns of a [`TraceFormat::Csv`].
-    pub struct CsvColumns {
-        /// CSV column with the arrival time.
-        "time" => time: String = "t_us".to_owned(), NonEmptyText("a column");
-        /// Unit of the arrival times in a CSV file.
-        "time_unit" => time_unit_ns: Nanos = MICROSECOND, UNIT;
-        /// CSV column with the service time. Without it, the servers' distributions are used.
-        "service_time" => service_time: Option<String> = None, optional(NonEmptyText("a column"));
-        /// Unit of the service times in a CSV file.
-        "service_time_unit" => service_time_unit_ns: Nanos = MICROSECOND, UNIT;
-        /// CSV column with the request key.
-        "key" => key: Option<String> = None, optional(NonEmptyText("a column"));
-        /// Where the run starts in a CSV file. `zero`: at time 0. `first`: at the first arrival, as
-        /// with an access log.
-        "origin" => origin: TimeOrigin = TimeOrigin::Zero, WithRangeText("zero or first", OneOf);
-    }
-}
-
-/// The value kind of `format.csv`. It has no keys, because the column keys are siblings of `file`.
-struct NoKeys;
-
-impl ValueType<CsvColumns> for NoKeys {
-    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<CsvColumns> {
-        Section::open(reader, item).close(reader);
-        None
-    }
-
-    fn write(&self, _: &mut CsvColumns) -> Option<Value> {
-        None
-    }
-
-    fn list(&self, _: KeyDoc, _: &mut Vec<KeyDoc>) {}
-}
-
-settings! {
-    /// The time in a trace file that becomes time 0 of the run.
-    #[derive(Copy, Eq)]
-    pub enum TimeOrigin {
-        /// Time 0 in the file.
-        "zero" => Zero;
-        /// The first arrival in the file.
-        "first" => First;
-    }
-
-    /// What the timestamp of a log line refers to.
+    /// What the time of a recorded request refers to.
     #[derive(Copy, Eq)]
     pub enum Stamp {
         /// When the response was complete.
@@ -151,30 +70,85 @@ settings! {
         /// When the request arrived.
         "start" => Start;
     }
+}
 
-    /// The field of a log line that is used as the request key.
-    #[derive(Copy, Eq)]
-    pub enum LogKey {
-        /// The path of the request.
-        "path" => Path;
-        /// The address of the client.
-        "client" => Client;
+/// Selects a field that a trace may lack.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub enum TraceField {
+    /// The field that the reader of the file finds, if any. This crate reads no files, so it does not
+    /// count on the field until the caller has stated what the file has.
+    Detected,
+    /// No field.
+    Off,
+    /// The field with this name or number.
+    Named(String),
+}
+
+/// The name or the number of a field.
+struct FieldName;
+
+impl ValueType<String> for FieldName {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
+        match item.node.value {
+            Value::Integer(Some(number)) => Some(number.to_string()),
+            _ => text(reader, item),
+        }
+    }
+
+    fn write(&self, name: &mut String) -> Option<Value> {
+        Some(name.as_str().into())
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("", "the name or number of a field".into())
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::Any
     }
 }
 
+/// A [`FieldName`], or `off`.
+struct FieldOrOff;
+
+impl ValueType<TraceField> for FieldOrOff {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<TraceField> {
+        Some(match FieldName.read(reader, item)? {
+            name if name == OFF => TraceField::Off,
+            name => TraceField::Named(name),
+        })
+    }
+
+    fn write(&self, field: &mut TraceField) -> Option<Value> {
+        match field {
+            TraceField::Detected => None,
+            TraceField::Off => Some(OFF.into()),
+            TraceField::Named(name) => FieldName.write(name),
+        }
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("", "the name or number of a field, or off".into())
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::Any
+    }
+}
+
+/// The path of a scenario's [`TraceConfig`].
+pub const TRACE_KEY: &str = "workload.arrivals.trace";
+/// The fix for a setting that does not work with the service times of a trace.
+pub(crate) const IGNORE_SERVICE_TIMES: &str =
+    "to use the servers' distributions, set workload.arrivals.trace.service_time to off";
 const WINDOW_FORM: &str = "a time range such as \"10s..70s\"";
-/// The unit value that means "infer the unit from the log".
-pub const AUTO_UNIT: Nanos = 0;
-const UNITS: &[(&str, Nanos)] = &[
-    ("auto", AUTO_UNIT),
+const UNIT: Words<Nanos> = Words(&[
     ("ns", 1),
     ("us", MICROSECOND),
     ("ms", MILLISECOND),
     ("s", SECOND),
     ("min", 60 * SECOND),
-];
-const LOG_UNIT: Words<Nanos> = Words(UNITS);
-const UNIT: Words<Nanos> = Words(UNITS.split_at(1).1);
+]);
 
 impl TraceConfig {
     fn check(&self, checker: &mut Checker) {
@@ -189,29 +163,33 @@ impl TraceConfig {
         checker.check(is_window, "window", &[], message);
     }
 
-    /// Returns whether the trace contains service times. If not, the servers' distributions are
-    /// used.
+    /// Returns whether the trace provides the service times: their field or their mean is stated. If
+    /// not, the servers' distributions are used.
     pub const fn has_service_times(&self) -> bool {
-        match &self.format {
-            TraceFormat::Csv(columns) => columns.service_time.is_some(),
-            TraceFormat::AccessLog {
-                request_time_unit_ns,
-                ..
-            } => request_time_unit_ns.is_some(),
+        match self.service_time {
+            TraceField::Detected => self.mean_service_ns.is_some(),
+            TraceField::Off => false,
+            TraceField::Named(_) => true,
         }
     }
 
-    /// Returns whether the trace contains request keys.
-    pub(crate) const fn has_keys(&self) -> bool {
-        !matches!(self.format, TraceFormat::Csv(CsvColumns { key: None, .. }))
+    /// Returns whether the trace provides request keys: their field is stated.
+    pub const fn has_keys(&self) -> bool {
+        matches!(self.key, TraceField::Named(_))
     }
 
-    /// Returns the time in the file that becomes time 0 of the run.
-    pub const fn origin(&self) -> TimeOrigin {
-        if let TraceFormat::Csv(columns) = &self.format {
-            columns.origin
-        } else {
-            TimeOrigin::First
+    /// Returns the settings for one pass through the file or window, without scaling and without the
+    /// stated statistics.
+    #[must_use]
+    pub fn as_recorded(&self) -> Self {
+        Self {
+            repeat: false,
+            scale_rate: 1.0,
+            scale_service_time: 1.0,
+            rate: None,
+            length_ns: None,
+            mean_service_ns: None,
+            ..self.clone()
         }
     }
 
@@ -225,13 +203,8 @@ impl TraceConfig {
             return Ok(());
         }
         let [first, end] = [first_ns, end_ns].map(format_duration);
-        let zero = if self.origin() == TimeOrigin::Zero {
-            "origin = \"first\" or "
-        } else {
-            ""
-        };
         let problem = format!(
-            "the first request arrives at {first}, but the run ends at {end}; set {zero}a `window`"
+            "the first request arrives at {first}, but the run ends at {end}; start the `window` later"
         );
         Err(UserError::new(problem).in_file(&self.file))
     }

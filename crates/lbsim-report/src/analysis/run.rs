@@ -8,7 +8,7 @@ use serde::Serialize;
 use sim_core::config::{Fault, FaultKind, PolicyConfig, Scenario, ServerGroup};
 use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
-use sim_core::util::time::{Nanos, SECOND};
+use sim_core::util::time::Nanos;
 
 use crate::analysis::settings::{self, LimitBypass};
 
@@ -139,11 +139,18 @@ pub enum Warning {
         /// Whether `required_ns` is the end of the trace.
         is_trace: bool,
     },
-    /// The run goes on without requests after its trace has ended.
+    /// The stated `length` of a trace is not that of its file.
+    TraceLengthDiffers {
+        /// The end of the trace.
+        trace_end_ns: Nanos,
+        /// The stated length.
+        length_ns: Nanos,
+    },
+    /// The run ends with its trace, before the stated `duration`.
     TraceEndsEarly {
         /// The end of the trace.
         trace_end_ns: Nanos,
-        /// Duration of the run.
+        /// The stated duration.
         duration_ns: Nanos,
     },
     /// A fault is over before the measurement window starts.
@@ -261,32 +268,17 @@ fn ignores_weights(point: &Point) -> bool {
         && groups().any(has_lighter_peer)
 }
 
-/// Warns of the point that needs the longest run, if it does not get it, or else of one that
-/// outlasts its trace. The points need no runs.
+/// Warns of the point that needs the longest run, if it does not get it. The points need no runs.
 pub fn check_durations(points: &[Point]) -> Option<Warning> {
     let required_ns = |point: &Point| point.study.required_duration_ns(point.policy_index);
     let early = points
         .iter()
         .filter(|point| required_ns(point) > Some(point.study.duration_ns));
-    let Some(point) = early.max_by_key(|point| required_ns(point)) else {
-        return points
-            .iter()
-            .find_map(|point| check_trace_end(&point.study));
-    };
+    let point = early.max_by_key(|point| required_ns(point))?;
     Some(Warning::RunEndsEarly {
         required_ns: required_ns(point)?,
         duration_ns: point.study.duration_ns,
         is_trace: required_ns(point) == point.study.trace_end_ns(),
-    })
-}
-
-fn check_trace_end(scenario: &Scenario) -> Option<Warning> {
-    let trace_end_ns = scenario.trace_end_ns()?;
-    // The default duration is rounded up to seconds.
-    let is_early = trace_end_ns.next_multiple_of(SECOND) < scenario.duration_ns;
-    is_early.then_some(Warning::TraceEndsEarly {
-        trace_end_ns,
-        duration_ns: scenario.duration_ns,
     })
 }
 

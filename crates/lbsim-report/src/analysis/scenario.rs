@@ -128,7 +128,7 @@ pub fn with_trace_statistics(
             let cause = RunError::Trace(error).into();
             vec![ConfigError::from_cause("workload.arrivals.trace", cause)]
         };
-        trace.rate = trace.rate.or(rate.map_err(unreadable)?);
+        trace.rate = trace.rate.or(Some(rate.map_err(unreadable)?));
     }
     let error = AvailableMemory::now().and_then(|memory| study.check_fits(memory.total_bytes));
     error.map_or(Ok(study), |error| Err(vec![error]))

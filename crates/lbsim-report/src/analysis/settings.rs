@@ -34,6 +34,18 @@ pub enum LimitBypass {
 /// Lists the stated keys that some points do not read, and the settings that cannot do their job.
 pub fn warnings(results: &Results) -> Vec<Warning> {
     let mut warnings = group_unread_keys(&results.effects.unread);
+    if let Some(mismatch) = results.effects.trace_length {
+        warnings.push(Warning::TraceLengthDiffers {
+            trace_end_ns: mismatch.trace_end_ns,
+            length_ns: mismatch.stated_ns,
+        });
+    }
+    if let Some(mismatch) = results.effects.duration_after_trace {
+        warnings.push(Warning::TraceEndsEarly {
+            trace_end_ns: mismatch.trace_end_ns,
+            duration_ns: mismatch.stated_ns,
+        });
+    }
     let changes = &results.inputs.changes;
     let mut futile = Vec::new();
     for point in &results.points {

@@ -14,3 +14,4 @@ pub mod run;
 pub mod scenario;
 pub mod settings;
 pub mod sweep;
+pub mod trace;

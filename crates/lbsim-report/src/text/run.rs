@@ -273,12 +273,25 @@ pub fn describe_warning(warning: &Warning) -> String {
             },
             format_rounded_duration(*required_ns as f64)
         ),
+        Warning::TraceLengthDiffers {
+            trace_end_ns,
+            length_ns,
+        } => format!(
+            "`workload.arrivals.trace.length` is {}, but the trace lasts until {}. {}",
+            number::duration(*length_ns),
+            format_rounded_duration(*trace_end_ns as f64),
+            if length_ns < trace_end_ns {
+                "That cuts the replay short; remove the key to replay all of it."
+            } else {
+                "The run ends with the trace."
+            }
+        ),
         Warning::TraceEndsEarly {
             trace_end_ns,
             duration_ns,
         } => format!(
-            "The trace ends at {}, but the run lasts {}. The idle time hides an overload. Omit \
-             `--duration`, or set `workload.arrivals.trace.loop=true`.",
+            "The trace ends at {}, so the run ends there and not at {}. To repeat the trace, set \
+             `workload.arrivals.trace.loop=true`.",
             format_rounded_duration(*trace_end_ns as f64),
             number::duration(*duration_ns)
         ),

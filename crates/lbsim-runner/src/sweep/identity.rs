@@ -19,10 +19,7 @@ const SCHEMA: u32 = 7;
 pub const ENGINE: &str = concat!(env!("CARGO_PKG_VERSION"), " ", env!("LBSIM_ENGINE"));
 
 /// The revision that was built, if `LBSIM_COMMIT` was set at build time.
-pub const COMMIT: &str = match option_env!("LBSIM_COMMIT") {
-    Some(commit) => commit,
-    None => "unknown",
-};
+pub const COMMIT: Option<&str> = option_env!("LBSIM_COMMIT");
 
 /// The digest of the running binary. It is the only way to detect a change to a custom policy.
 static BINARY_DIGEST: LazyLock<String> = LazyLock::new(|| {

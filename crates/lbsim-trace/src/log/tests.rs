@@ -16,6 +16,13 @@ fn samples() -> Vec<Sample> {
     sim_core::settings::tables::built_in(include_str!("samples.toml"), "sample")
 }
 
+fn with_unit(service_time_unit_ns: Option<Nanos>) -> TraceConfig {
+    TraceConfig {
+        service_time_unit_ns,
+        ..TraceConfig::default()
+    }
+}
+
 fn parse<'a>(log: &'a LogFormat, line: &'a str) -> Entry<'a> {
     let entry = log
         .parse(line, 1)
@@ -48,8 +55,10 @@ fn every_format_yields_the_same_requests() {
     for (Sample { title, lines }, (name, resolution_ns, has_server)) in
         samples().iter().zip(formats)
     {
+        // Nothing in a log of pino says that `responseTime` is in milliseconds.
+        let config = with_unit((title == "json_pino").then_some(MILLISECOND));
         let log =
-            LogFormat::recognize(lines, None).unwrap_or_else(|error| panic!("{title}: {error}"));
+            LogFormat::recognize(lines, &config).unwrap_or_else(|error| panic!("{title}: {error}"));
         assert_eq!(
             (log.name, log.resolution_ns),
             (name, resolution_ns),
@@ -122,7 +131,7 @@ fn lines_are_parsed_as_in_the_table() {
     for case in cases["log"].as_array().expect("a list") {
         let text = case["text"].as_str().expect("a text");
         let unit_ns = case.get("unit").and_then(|name| unit(name.as_str()?));
-        let log = LogFormat::recognize(text, unit_ns);
+        let log = LogFormat::recognize(text, &with_unit(unit_ns));
         let expectations = case["says"].as_array().expect("a list").iter().rev();
         // The extra empty line lets a case with an empty text check its error.
         for (expected, line) in expectations.zip(text.lines().rev().chain([""])) {

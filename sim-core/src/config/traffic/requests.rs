@@ -103,7 +103,7 @@ impl Scenario {
             ErrorMessage::new("the shares add up to more than 1").allowed("a total of at most 1");
         checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
         let message = ErrorMessage::new("cannot be combined with a trace that has service times")
-            .help("remove `service_time` from the trace");
+            .help(crate::model::trace::IGNORE_SERVICE_TIMES);
         let is_valid = self.requests.is_empty() || !self.workload.has_traced_service_times();
         checker.check(is_valid, "requests", &[], message);
         let message = ErrorMessage::new(

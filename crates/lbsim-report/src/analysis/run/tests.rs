@@ -97,9 +97,8 @@ fn faults_outside_the_measurement_window_cause_warnings() {
 }
 
 #[test]
-fn a_run_that_ends_before_or_after_its_trace_causes_a_warning() {
+fn a_run_that_ends_before_its_trace_causes_a_warning() {
     for (keys, warns) in [
-        ("'98999ms'", true),
         ("'99s'", false),
         ("'100s'", true),
         ("'999s', loop = true", false),

@@ -1,0 +1,58 @@
+//! Adds what a trace file has to the document that names it. Defaults and validation depend on that, so
+//! it comes before the document is resolved.
+
+use std::path::Path;
+
+use lbsim_trace::Traces;
+use sim_core::config::{ConfigError, Scenario, TraceConfig, TraceField};
+use sim_core::model::trace::TRACE_KEY;
+use sim_core::settings::prelude::*;
+
+use super::{Document, assign};
+use crate::error::ConfigResult;
+
+impl Document {
+    /// Returns the settings of the trace. Returns `None` if there is no trace, or if they have errors,
+    /// which [`Study::resolve`](super::Study::resolve) reports.
+    pub fn trace(&self) -> Option<TraceConfig> {
+        let item = Item {
+            path: TRACE_KEY.to_owned(),
+            node: self.get(TRACE_KEY)?,
+        };
+        let mut reader = SettingsReader::new(None, self.texts());
+        let mut trace: TraceConfig = Table.read(&mut reader, &item)?;
+        let mut checker = Scenario::default().checker(Vec::new());
+        Table.check(&mut trace, &mut checker);
+        (reader.errors.is_empty() && checker.errors.is_empty()).then_some(trace)
+    }
+
+    /// Reads the file of `trace`, which is at `path`, and states what it has.
+    pub fn read_trace(
+        &mut self,
+        trace: &TraceConfig,
+        path: &Path,
+        traces: &Traces,
+    ) -> ConfigResult<()> {
+        let summary = traces.summarize(path, trace);
+        let summary = summary.map_err(|cause| vec![ConfigError::from_cause(TRACE_KEY, cause)])?;
+        self.complete_trace(&summary.complete(trace));
+        Ok(())
+    }
+
+    /// States the keys of `trace` that [`lbsim_trace::Summary::complete`] fills in.
+    pub(crate) fn complete_trace(&mut self, trace: &TraceConfig) {
+        let mut values: Vec<(&str, String)> = Vec::new();
+        values.extend(trace.length_ns.map(|ns| ("length", format_duration(ns))));
+        match trace.mean_service_ns {
+            _ if !trace.has_service_times() => values.push(("service_time", OFF.to_owned())),
+            Some(ns) => values.push(("mean_service_time", format_duration(ns))),
+            None => {}
+        }
+        if let TraceField::Named(name) = &trace.key {
+            values.push(("key", name.clone()));
+        }
+        for (key, value) in values {
+            self.set([assign(join(TRACE_KEY, key), value)]);
+        }
+    }
+}

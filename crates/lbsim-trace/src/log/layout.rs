@@ -1,0 +1,95 @@
+//! Reports how a file is read, so that its user can check that.
+
+use serde::{Deserialize, Serialize};
+use sim_core::model::trace::{Stamp, TRACE_KEY};
+use sim_core::util::time::Nanos;
+
+use super::structured::{CLIENT, PATH};
+use super::{Field, LogFormat, Part, Syntax, service_field};
+
+/// The fields and units with which a trace is read, whether they were detected or stated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Layout {
+    /// The program that wrote the file, or else its syntax: `HAProxy`, `CSV`.
+    pub format: String,
+    /// The time of a request.
+    pub time: UsedField,
+    /// Whether the time is the end of the request. If not, it is the start.
+    pub is_time_end: bool,
+    /// The resolution of the times, if requests are spread randomly within it.
+    pub spread_ns: Option<Nanos>,
+    /// The service time, if the trace provides it.
+    pub service_time: Option<UsedField>,
+    /// Another field, whose waiting time is subtracted from `service_time`.
+    pub waiting_time: Option<UsedField>,
+    /// The request key, if the trace provides it.
+    pub key: Option<UsedField>,
+}
+
+/// A field of a [`Layout`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsedField {
+    /// The name by which a scenario selects the field.
+    pub name: String,
+    /// Whether the name is a position in a text log, counted from the timestamp in brackets.
+    pub is_position: bool,
+    /// The time unit. It is `None` for dates, for values that have their own unit, and for keys.
+    pub unit_ns: Option<Nanos>,
+}
+
+impl LogFormat {
+    /// Returns the fields and units that are used.
+    pub fn layout(&self) -> Layout {
+        let used = |field: &Field| UsedField {
+            name: field.name.clone(),
+            is_position: self.syntax == Syntax::Text && field.name == field.number.to_string(),
+            unit_ns: field.unit_ns,
+        };
+        let used_key = |part| match self.field(part) {
+            Some(field) => used(field),
+            None => UsedField {
+                name: if part == Part::Client { CLIENT } else { PATH }.to_owned(),
+                is_position: false,
+                unit_ns: None,
+            },
+        };
+        let (mut service_time, mut waiting_time) = (None, None);
+        if let (true, Some(service)) = (self.has_service_times, service_field(&self.fields)) {
+            service_time = Some(used(service));
+            if let (false, Some(waited)) = (self.has(Part::Service), self.field(Part::Waited))
+                && waited.number != service.number
+            {
+                waiting_time = Some(used(waited));
+            }
+        }
+        Layout {
+            format: self.name.to_owned(),
+            time: used(self.field(Part::Time).expect("every format has one")),
+            is_time_end: self.stamp == Stamp::End,
+            spread_ns: self.is_spread().then_some(self.resolution_ns),
+            service_time,
+            waiting_time,
+            key: self.key.map(used_key),
+        }
+    }
+
+    /// Returns warnings about the file, to be shown with the results.
+    pub fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.is_time_unit_assumed {
+            notes.push(format!(
+                "the times have decimals and no unit, so they are read as seconds. \
+                 `{TRACE_KEY}.time_unit` states the unit."
+            ));
+        }
+        // A table with a column of service times was not written by a proxy.
+        if self.has_service_times && !(self.has_header() && self.has(Part::Service)) {
+            notes.push(
+                "the service times are the logged response times. These include any queueing at the \
+                 servers, which then counts twice. --service-time replaces them."
+                    .to_owned(),
+            );
+        }
+        notes
+    }
+}

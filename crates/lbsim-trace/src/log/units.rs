@@ -1,0 +1,97 @@
+//! Finds the units of times and durations: in the values, in the name of the field, or in the format of
+//! the log. The size of a duration says nothing about its unit.
+
+use sim_core::util::time::{Nanos, SECOND};
+
+use super::structured::{implied_unit, normalize_name};
+use super::{Column, Syntax, holds_for_most, unit};
+use crate::times::{is_date, unix_time_unit};
+
+/// What a file says about the unit of a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    /// The values are numbers in a unit of this length.
+    Of(Nanos),
+    /// The values are times with decimals, which count as seconds.
+    AssumedSeconds,
+    /// The values are dates, or end in a unit.
+    InValues,
+    /// The user must state it.
+    Unknown,
+}
+
+impl Unit {
+    /// Returns the length of the unit of a bare number.
+    pub const fn length_ns(self) -> Option<Nanos> {
+        match self {
+            Self::Of(ns) => Some(ns),
+            Self::AssumedSeconds => Some(SECOND),
+            Self::InValues | Self::Unknown => None,
+        }
+    }
+}
+
+/// Returns the unit of timestamps. Only dates ignore a `stated_ns`.
+pub fn of_time(Column { name, values }: &Column, stated_ns: Option<Nanos>) -> Unit {
+    let has_fraction = |value: &String| value.parse().is_ok_and(|it: f64| it.fract() > 0.0);
+    if holds_for_most(values, is_date) {
+        Unit::InValues
+    } else if let Some(ns) = stated_ns
+        .or(normalize_name(name).1)
+        .or(of_unix_times(values))
+    {
+        Unit::Of(ns)
+    } else if values.iter().any(has_fraction) {
+        Unit::AssumedSeconds
+    } else if values.is_empty() {
+        // The lack of requests is the better error.
+        Unit::InValues
+    } else {
+        Unit::Unknown
+    }
+}
+
+/// Returns whether timestamps are dates or Unix times, and do not count from the start of the trace.
+pub fn are_calendar_times(values: &[String]) -> bool {
+    holds_for_most(values, is_date) || of_unix_times(values).is_some()
+}
+
+fn of_unix_times(values: &[String]) -> Option<Nanos> {
+    // Times that count from the start can grow as large as Unix times, but they begin small.
+    let first = values.iter().find(|value| value.parse::<f64>().is_ok())?;
+    let unit_ns = unix_time_unit(first)?;
+    holds_for_most(values, |value| unix_time_unit(value) == Some(unit_ns)).then_some(unit_ns)
+}
+
+/// Returns the unit of the durations in the column at `number`. `of_format_ns` is the unit that the
+/// program which wrote the log uses.
+pub fn of_duration(
+    columns: &[Column],
+    number: usize,
+    syntax: Syntax,
+    of_format_ns: Option<Nanos>,
+) -> Unit {
+    let Column { name, values } = &columns[number];
+    if holds_for_most(values, |value| value.ends_with(char::is_alphabetic)) {
+        return Unit::InValues;
+    }
+    let has_decimals = values.iter().any(|value| value.contains('.'));
+    let implied_ns = match implied_unit(name) {
+        // NGINX always writes decimals. Other programs use its names for other units.
+        Some(SECOND) if !has_decimals => None,
+        unit_ns => unit_ns,
+    };
+    if let Some(ns) = normalize_name(name).1.or(implied_ns).or(of_format_ns) {
+        return Unit::Of(ns);
+    }
+    if syntax != Syntax::Text {
+        return Unit::Unknown;
+    }
+    // The unit may be the next field, as in `31.205 ms`.
+    let next = columns.get(number + 1).and_then(|it| it.values.first());
+    match next.and_then(|word| unit(word)) {
+        Some(ns) => Unit::Of(ns),
+        None if has_decimals => Unit::Of(SECOND),
+        None => Unit::Unknown,
+    }
+}
