@@ -41,7 +41,7 @@ pub enum Shape {
     Map(&'static Shape),
     /// A value with either of two shapes.
     Either(&'static Shape, &'static Shape),
-    /// Any value that the key at this dotted path accepts. The empty path is the whole file.
+    /// Any value that the key at this dotted path accepts.
     Like(&'static str),
     /// A table that has the keys of the table at this dotted path in addition to its own.
     Extends(&'static str),

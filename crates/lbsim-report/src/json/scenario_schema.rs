@@ -253,7 +253,7 @@ fn default_value(key: &Key) -> Option<Value> {
 
 /// Returns the JSON Pointer to the schema of the key at `path`.
 fn pointer(path: &str) -> String {
-    let segments = path.split_terminator('.').map(|segment| match segment {
+    let segments = path.split('.').map(|segment| match segment {
         INDEX => "/items".to_owned(),
         name => format!("/properties/{name}"),
     });
