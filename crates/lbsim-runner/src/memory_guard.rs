@@ -2,10 +2,11 @@
 //!
 //! The estimate before a run cannot predict how long the queues get under faults, policies and
 //! traces.
+//!
+//! The checks follow the simulated requests and not the clock, because a fast machine fills the memory
+//! sooner. The less memory is free, the closer they are.
 
-#![expect(clippy::disallowed_types, reason = "memory fills in real time")]
-
-use std::time::{Duration, Instant};
+use std::ops::RangeInclusive;
 
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{QueueLengths, RunError, Simulation};
@@ -13,16 +14,28 @@ use sim_core::metrics::memory::format_bytes;
 
 use crate::memory::{self, AvailableMemory};
 
-/// The time between two checks. One check takes about 0.1 ms.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// A lower estimate of the memory of one waiting request. It can take up to three times as much.
-const REQUEST_BYTES: u64 = 100;
+/// The number of requests between two checks. One check takes as long as about 1,000 requests. The
+/// upper end lets a run notice the memory that other processes take.
+const CHECK_INTERVAL_REQUESTS: RangeInclusive<u64> = 4_096..=1_000_000;
+/// The requests between two checks can fill at most one part in this many of the free memory.
+const FREE_MEMORY_PARTS: u64 = 8;
+/// A lower estimate of the memory of one waiting request.
+const MIN_REQUEST_BYTES: u64 = 100;
+/// An upper estimate of the memory of one waiting request.
+const MAX_REQUEST_BYTES: u64 = 300;
 
 /// Checks periodically whether a run is about to exhaust the memory.
-#[derive(Default)]
 pub struct MemoryGuard {
-    /// The start of the current interval between checks.
-    interval_start: Option<Instant>,
+    /// The number of requests of the run at which the next check is due.
+    next_check_requests: u64,
+}
+
+impl Default for MemoryGuard {
+    fn default() -> Self {
+        Self {
+            next_check_requests: *CHECK_INTERVAL_REQUESTS.start(),
+        }
+    }
 }
 
 impl MemoryGuard {
@@ -36,25 +49,25 @@ impl MemoryGuard {
         scenario: &Scenario,
         running: u64,
     ) -> Result<(), RunError> {
-        if self
-            .interval_start
-            .get_or_insert_with(Instant::now)
-            .elapsed()
-            < CHECK_INTERVAL
-        {
+        let requests = simulation.arrived_requests();
+        if requests < self.next_check_requests {
             return Ok(());
         }
-        self.interval_start = None;
         let Some((used, memory)) = memory::used_bytes().zip(AvailableMemory::now()) else {
+            self.next_check_requests = u64::MAX;
             return Ok(());
         };
-        // Like the executor's budget, allow the process 80% of the memory that it could get.
-        if used / 4 <= memory.free_bytes {
+        self.next_check_requests = requests + check_interval_requests(memory.free_bytes, running);
+        // Counting the queues visits every server, so skip it if even the longest would have room.
+        if reserve_bytes(used, u64::MAX) <= memory.free_bytes {
             return Ok(());
         }
         let queues = simulation.queues();
-        let requests_bytes = (queues.at_nodes + queues.at_servers) * REQUEST_BYTES;
-        if running > 1 && requests_bytes < used / running / 4 {
+        let queued = queues.at_nodes + queues.at_servers;
+        let is_minor = running > 1 && queued * MIN_REQUEST_BYTES < used / running / 4;
+        if is_minor
+            || reserve_bytes(used, queued.saturating_mul(running.max(1))) <= memory.free_bytes
+        {
             return Ok(());
         }
         let [used, free] = [used, memory.free_bytes].map(format_bytes);
@@ -63,6 +76,25 @@ impl MemoryGuard {
             "out of memory ({used} used, {free} free): {cause}"
         )))
     }
+}
+
+/// Returns the number of requests after which each of `running` runs checks the memory again.
+fn check_interval_requests(free_bytes: u64, running: u64) -> u64 {
+    let requests = free_bytes / FREE_MEMORY_PARTS / running.max(1) / MAX_REQUEST_BYTES;
+    requests.clamp(
+        *CHECK_INTERVAL_REQUESTS.start(),
+        *CHECK_INTERVAL_REQUESTS.end(),
+    )
+}
+
+/// Returns the memory that must stay free if the process uses `used_bytes` and holds `queued` requests.
+///
+/// The requests may all be in one buffer, which doubles when it is full. Apart from that, the process
+/// may use 80% of the memory that it could get, as in the executor's budget.
+fn reserve_bytes(used_bytes: u64, queued: u64) -> u64 {
+    queued
+        .saturating_mul(MAX_REQUEST_BYTES)
+        .clamp(used_bytes / 4, used_bytes)
 }
 
 /// Describes what probably uses the most memory, and which key to change.
@@ -102,6 +134,54 @@ mod tests {
 
     use super::*;
     use crate::fixtures;
+
+    #[test]
+    fn checks_are_closer_with_less_memory_and_more_runs() {
+        for (free_bytes, running, expected) in [
+            (0, 1, 4_096),
+            (4_097 * 2_400, 1, 4_097),
+            (240_000_000, 0, 100_000),
+            (240_000_000, 4, 25_000),
+            (999_999 * 2_400, 1, 999_999),
+            (u64::MAX, 1, 1_000_000),
+        ] {
+            assert_eq!(
+                check_interval_requests(free_bytes, running),
+                expected,
+                "{free_bytes}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_reserve_lets_the_queues_double() {
+        let reserves = [0, 1_000, 1_001, 3_999, 4_000, u64::MAX]
+            .map(|queued| reserve_bytes(1_200_000, queued));
+        assert_eq!(
+            reserves,
+            [300_000, 300_000, 300_300, 1_199_700, 1_200_000, 1_200_000]
+        );
+    }
+
+    /// Without heartbeats, one step covers up to 100 ms, or 1,000 requests.
+    #[test]
+    fn a_run_pauses_often_enough_for_the_closest_checks() {
+        let text = "duration = '5s'\nheartbeat = 'off'\npolicy = 'random'\nnodes.count = 2\n\
+            workload.arrivals.constant.rate = '10000/s'\n\
+            servers = [{ count = 20, concurrency = 1, service_time.constant.mean = '1ms' }]";
+        let (mut run, _) = Simulation::builder(text).build().expect("valid");
+        let (mut before, mut is_running) = (0, true);
+        while is_running {
+            is_running = run.advance().expect("no trace");
+            let requests = run.arrived_requests();
+            assert!(
+                requests - before <= CHECK_INTERVAL_REQUESTS.start() + 1_000,
+                "{before} to {requests}"
+            );
+            before = requests;
+        }
+        assert_eq!(before, run.finish().total.arrived);
+    }
 
     /// The cases are an overload, request keys that all map to one server, and a light load.
     #[test]
