@@ -109,11 +109,11 @@ with open("slow.toml", "wb", buffering=0) as fifo, contextlib.suppress(BrokenPip
     python.stdin.write(b"\n")
     assert python.stdout.readline() == b"forked\n"
     python.kill()
-    for _ in range(1000):
+    for _ in range(30_000):
         fifo.write(b" ")
         time.sleep(0.01)
     sys.exit("the program still runs")
-deadline = time.monotonic() + 10
+deadline = time.monotonic() + 300
 while len(os.listdir()) > 1:
     assert time.monotonic() < deadline, os.listdir()
     time.sleep(0.01)

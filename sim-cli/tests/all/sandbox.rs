@@ -27,10 +27,8 @@ pub const SILENT: (i32, String, String) = (0, String::new(), String::new());
 /// Progress lines are removed from stderr, because they appear only if the machine is slow.
 pub fn run(command: &mut Command) -> (i32, String, String) {
     static PROGRESS: LazyLock<regex::Regex> = LazyLock::new(|| {
-        regex::Regex::new(
-            r"(?m)^(Simulating: .* done|About .* remaining\.{3}|\d+%  \d+ of \d+ runs done.*)\n",
-        )
-        .expect("a regular expression")
+        regex::Regex::new(r"(?m)^(Simulating: .* done|\d+%  \d+ of \d+ runs done.*)\n")
+            .expect("a regular expression")
     });
     let output = command.output().expect("started");
     let text = |bytes| {
