@@ -23,20 +23,11 @@ use sim_core::UserError;
 use self::record::Selftest;
 use crate::Failure;
 
-/// The maximum number of requests in the first measurement of a case. All cases together then take
-/// about 50 minutes on two cores, without [`LONG_GROUPS`].
+/// The maximum number of events in the first measurement of a case. An event costs as much as a plain
+/// request, so this is about 2 s on one core. `data/oracles/tables.toml` counts the events.
 const MAX_EVENTS: f64 = 1e7;
-/// The same with `--long`. A queue at 95% utilization needs 10^8 requests for a mean within 1%.
-const MAX_EVENTS_LONG: f64 = 4e8;
-/// Groups that would take the suite beyond an hour. They spend their time on messages and faults,
-/// which cost far more than the requests that [`MAX_EVENTS`] limits.
-const LONG_GROUPS: [&str; 5] = [
-    "detector",
-    "first_suspicion",
-    "availability",
-    "gossip_clocks",
-    "stale_polls",
-];
+/// The same with `--long`. It admits every case; SWIM with 64 members is the largest.
+const MAX_EVENTS_LONG: f64 = 2e9;
 
 /// The arguments of `bench-harness selftest`.
 #[derive(Debug, clap::Args)]
@@ -48,7 +39,7 @@ pub struct SelftestArgs {
     /// Run a sample of the cases, which takes less than a minute
     #[arg(long)]
     pub quick: bool,
-    /// Add the slow groups, such as failure detection, and allow runs that are 40 times as long. This takes hours
+    /// Run every case, allow runs that are 200 times as long, and fail if a comparison is inconclusive. This takes hours
     #[arg(long, conflicts_with = "quick")]
     pub long: bool,
     /// Run only the group with this name, or the cases whose name contains this text
@@ -69,9 +60,18 @@ pub struct SelftestArgs {
 }
 
 impl SelftestArgs {
-    /// Returns whether the cases of `group` may run. Any option that selects cases allows all groups.
-    fn includes(&self, group: &str) -> bool {
-        self.long || self.quick || self.only.is_some() || !LONG_GROUPS.contains(&group)
+    /// Returns the maximum number of events in the first measurement of a case.
+    const fn max_events(&self) -> f64 {
+        if self.long {
+            MAX_EVENTS_LONG
+        } else {
+            MAX_EVENTS
+        }
+    }
+
+    /// Returns whether every comparison must be conclusive. Only the default suite gives up on some.
+    const fn needs_all(&self) -> bool {
+        self.long || self.quick
     }
 }
 
@@ -98,15 +98,11 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
     let measured_by = format!("{} seed {} long {}", &binary[..12], args.seed, args.long);
     let settings = ValidationSettings {
         seed: args.seed,
-        max_events: if args.long {
-            MAX_EVENTS_LONG
-        } else {
-            MAX_EVENTS
-        },
+        max_events: args.max_events(),
         measured_by: &measured_by,
     };
-    let is_selected = |case: &Case| settings.allows(case) && args.includes(case.table);
-    let (cases, too_long): (Vec<Case>, Vec<Case>) = cases.into_iter().partition(is_selected);
+    let (cases, too_long): (Vec<Case>, Vec<Case>) =
+        cases.into_iter().partition(|case| settings.allows(case));
     let not_run = too_long.iter().map(|case| case.targets.len()).sum();
     let checks = measure(args, &settings, &cases)?;
     let coverage: Vec<Coverage> = fleets
@@ -115,7 +111,7 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
         .collect();
     show(
         args,
-        &Selftest::new(&checks, not_run, &coverage, args.quick),
+        &Selftest::new(&checks, not_run, &coverage, args.needs_all()),
     )
 }
 
@@ -190,24 +186,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_default_suite_leaves_out_the_long_groups() {
-        for (options, expected) in [
-            ("", false),
-            ("--long", true),
-            ("--quick", true),
-            ("--only hb", true),
-        ] {
+    fn only_the_default_suite_leaves_out_values() {
+        for (options, expected) in [("", false), ("--long", true), ("--quick", true)] {
             let line = format!("bench-harness selftest {options}");
             let crate::Command::Selftest(args) =
                 crate::Command::parse_from(line.split_whitespace())
             else {
                 unreachable!("the command is selftest");
             };
-            for group in LONG_GROUPS {
-                assert!(table_names().contains(&group), "{group}");
-                assert_eq!(args.includes(group), expected, "{options}");
-            }
-            assert!(args.includes("mmc"), "{options}");
+            let settings = ValidationSettings {
+                seed: 1,
+                max_events: args.max_events(),
+                measured_by: "test",
+            };
+            let mut left_out = cases(args.quick, None);
+            left_out.retain(|case| !settings.allows(case));
+            let names: Vec<&str> = left_out.iter().map(|case| case.name.as_str()).collect();
+            assert_eq!(names.is_empty(), expected, "{options}: {names:?}");
+            assert_eq!(args.needs_all(), expected, "{options}");
         }
     }
 }

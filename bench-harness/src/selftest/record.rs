@@ -8,9 +8,12 @@ use serde::Serialize;
 /// The comparison of simulated values with known ones.
 #[derive(Debug, Serialize)]
 pub struct Selftest<'a> {
-    /// Whether a check passed, no conclusive one and no fleet of `coverage` failed, and `first_misses` is at
+    /// Whether a check passed, all `required` ones and all fleets of `coverage` did, and `first_misses` is at
     /// most `first_misses_allowed`.
     pub passed: bool,
+    /// The number of known values that must agree: all with `--quick` and `--long`, and otherwise those
+    /// with a conclusive check.
+    pub required: usize,
     /// The number of checks that disagreed with their known value before they were repeated.
     pub first_misses: usize,
     /// The number of such misses that chance can explain.
@@ -46,16 +49,17 @@ impl<'a> Selftest<'a> {
             .filter(|check| check.first == Agreement::Miss)
             .count();
         let first_misses_allowed = misses_allowed(conclusive);
-        let is_complete = if needs_all {
-            inconclusive + not_run == 0
+        let required = if needs_all {
+            checks.len() + not_run
         } else {
-            conclusive + coverage.len() > 0
+            conclusive
         };
         Self {
-            passed: is_complete
-                && count(Agreement::Pass) == conclusive
+            passed: required + coverage.len() > 0
+                && count(Agreement::Pass) == required
                 && coverage.iter().all(Coverage::passes)
                 && first_misses <= first_misses_allowed,
+            required,
             first_misses,
             first_misses_allowed,
             inconclusive,
@@ -68,7 +72,10 @@ impl<'a> Selftest<'a> {
 
 #[cfg(test)]
 mod tests {
+    use lbsim_report::format::style;
+
     use super::*;
+    use crate::selftest::screen::screen;
 
     fn check(verdict: Agreement) -> TargetResult {
         TargetResult {
@@ -109,6 +116,22 @@ mod tests {
                 selftest.passed, expected,
                 "{verdicts:?} {not_run} {needs_all}"
             );
+        }
+    }
+
+    #[test]
+    fn the_screen_counts_the_values_that_must_agree() {
+        let checks = [Agreement::Pass, Agreement::TooWide].map(check);
+        for (needs_all, result, suggests_long) in [
+            (false, "PASS: 1 of 1 ", true),
+            (true, "FAIL: 1 of 2 ", false),
+        ] {
+            let text = style::plain(&screen(&Selftest::new(&checks, 0, &[], needs_all), true));
+            assert!(
+                text.contains(result) && text.contains("1 inconclusive"),
+                "{text}"
+            );
+            assert_eq!(text.contains("--long"), suggests_long, "{text}");
         }
     }
 }

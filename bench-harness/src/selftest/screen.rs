@@ -116,19 +116,22 @@ fn summary(selftest: &Selftest<'_>) -> Facts {
     let repeated = checks.filter(|check| check.round > 1).count();
     let status = outcome(selftest.passed);
     let passed = passed.count() + selftest.coverage.iter().filter(|it| it.passes()).count();
-    let total = selftest.checks.len() - selftest.inconclusive + selftest.coverage.len();
+    let total = selftest.required + selftest.coverage.len();
     let [passed, total] = [passed, total].map(|n| count(n as f64));
     let result = format!("{status}: {passed} of {total} simulated values match the expected ones");
     let mut facts = Facts::new().row("Result", result);
     if selftest.inconclusive + selftest.not_run > 0 {
         let [inconclusive, not_run] =
             [selftest.inconclusive, selftest.not_run].map(|n| count(n as f64));
-        let left_out = format!(
+        let counts = format!(
             "{inconclusive} inconclusive: the confidence interval is too wide\n\
-             {not_run} not run: they take too long\n\
-             --long allows longer runs."
+             {not_run} not run: they take too long"
         );
-        facts = facts.row("Left out", left_out);
+        facts = if selftest.required < selftest.checks.len() + selftest.not_run {
+            facts.row("Left out", counts + "\n--long allows longer runs.")
+        } else {
+            facts.row("Failed", counts)
+        };
     }
     if repeated == 0 {
         return facts;

@@ -135,8 +135,11 @@ impl ValidationSettings<'_> {
         let name = &digest(case.name.as_bytes())[..16];
         let name = u64::from_str_radix(name, 16).expect("hexadecimal digits");
         let seed = mix(mix(self.seed ^ name).wrapping_add(round)) >> 1;
-        let scenario = case.template.scenario(&case.name, window, seed);
-        let run_replication = |replication| {
+        let parts = (window / case.template.max_part).ceil().max(1.0) as u32;
+        let scenario = case
+            .template
+            .scenario(&case.name, window / f64::from(parts), seed);
+        let run_part = |replication| {
             let mut scenario = scenario.clone();
             let crashes = case.template.draw_crashes(&scenario, replication);
             scenario.faults.extend(crashes);
@@ -152,12 +155,15 @@ impl ValidationSettings<'_> {
                 |target: &KnownValue| (target.measure)(&run, target.parameter) / target.divisor;
             case.targets.iter().map(measured).collect()
         };
-        let values: Vec<Vec<f64>> = (0..REPLICATIONS)
+        let values: Vec<Vec<f64>> = (0..REPLICATIONS * parts)
             .into_par_iter()
-            .map(run_replication)
+            .map(run_part)
             .collect();
         let results = case.targets.iter().enumerate().map(|(index, target)| {
-            let values: Vec<f64> = values.iter().map(|run_values| run_values[index]).collect();
+            let mean = |runs: &[Vec<f64>]| {
+                runs.iter().map(|run| run[index]).sum::<f64>() / f64::from(parts)
+            };
+            let values: Vec<f64> = values.chunks(parts as usize).map(mean).collect();
             let judgment =
                 target
                     .rule
@@ -189,4 +195,44 @@ impl ValidationSettings<'_> {
 /// enough. The width shrinks with the square root of the length.
 fn required_length_factor(result: &TargetResult) -> f64 {
     (result.half_width / result.widest).powi(2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::validate::table::cases;
+
+    /// Two servers are each up half of the time. With 60 crashes per replication, the standard error of the
+    /// mean is 0.5 × 0.71 / √(60 × 20) = 0.010.
+    #[test]
+    fn a_measurement_in_parts_finds_the_availability() {
+        let settings = ValidationSettings {
+            seed: 1,
+            max_events: 0.0,
+            measured_by: "test",
+        };
+        let mut case = cases(false, Some("avail-n2-50-50@exponential")).swap_remove(0);
+        case.template.max_part = 1_200.0;
+        let result = settings.measure(&case, 3_000.0, 1).swap_remove(0);
+        assert!((0.47..0.53).contains(&result.simulated), "{result:?}");
+        assert!((0.018..0.042).contains(&result.half_width), "{result:?}");
+    }
+
+    /// A repeat may have 4 × 1,000 events. That is 20 replications of 100 service times with 2 events each.
+    #[test]
+    fn a_case_is_allowed_if_its_pilot_run_fits_into_a_repeat() {
+        let settings = ValidationSettings {
+            seed: 1,
+            max_events: 1_000.0,
+            measured_by: "test",
+        };
+        let mut case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
+        case.template.events_per_service = 2.0;
+        for (warmup, pilot, expected) in
+            [(40.0, 60.0, true), (41.0, 60.0, false), (40.0, 61.0, false)]
+        {
+            (case.template.warmup, case.template.pilot_window) = (warmup, pilot);
+            assert_eq!(settings.allows(&case), expected, "{warmup} + {pilot}");
+        }
+    }
 }

@@ -39,7 +39,9 @@ pub struct ScenarioTemplate {
     pub sample_interval: f64,
     /// The longest measurement window that the case allows.
     pub max_window: f64,
-    /// The number of requests or other costly events per mean service time.
+    /// The longest window of one run. A replication with a longer window is the mean of several runs.
+    pub max_part: f64,
+    /// The work per mean service time, in events that each cost as much as a plain request.
     pub events_per_service: f64,
     /// The mean time from the start of a server to its crash. It is infinite if servers do not crash.
     pub mean_up: f64,
@@ -93,11 +95,17 @@ impl ScenarioTemplate {
         }
         for server in 0..scenario.server_count() {
             let mut rng = stream(scenario.seed, replication, Purpose::FaultTargets, server);
+            // The schedule starts in its steady state, because the counts of a server include the warm-up.
+            let starts_down = rng.random_bool(self.mean_down / (self.mean_up + self.mean_down));
             let mut draw_ns = |mean: f64| {
                 let services = -mean * libm::log(1.0 - rng.random::<f64>());
                 ((services * SERVICE_NS as f64) as Nanos).max(self.quantum_ns)
             };
-            let mut at_ns = draw_ns(self.mean_up);
+            let mut at_ns = if starts_down {
+                0
+            } else {
+                draw_ns(self.mean_up)
+            };
             while at_ns < scenario.duration_ns {
                 let down_ns = draw_ns(self.mean_down);
                 crashes.push(Fault {
@@ -204,6 +212,12 @@ mod tests {
         let down_share = down_ns as f64 / (4 * scenario.duration_ns) as f64;
         assert!((0.082..0.1).contains(&down_share), "{down_share}");
         assert_ne!(template.draw_crashes(&scenario, 1), scenario.faults);
+
+        // Of 4 × 1,100 servers, 400 ± 19 start down.
+        let short = template.scenario("crashes", 1.0, 1);
+        let crashes = (0..1_100).flat_map(|replication| template.draw_crashes(&short, replication));
+        let initial = crashes.filter(|crash| crash.at_ns == 0).count();
+        assert!((343..457).contains(&initial), "{initial}");
     }
 
     #[test]
