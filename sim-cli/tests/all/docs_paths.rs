@@ -35,7 +35,6 @@ const EXTERNAL: &[&str] = &[
     "timeseries.csv",
     "validation.csv",
     "DIR/validation.csv",
-    "access-1f8fc21a.requests.csv",
     // Examples of a user's files.
     "access.csv",
     "app.jsonl",

@@ -1,4 +1,4 @@
-//! Builds results from invented metrics, for the tests of this crate and of `lbsim-report`.
+//! Builds results from invented metrics, for tests.
 
 use std::sync::Arc;
 
