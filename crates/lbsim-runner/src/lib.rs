@@ -29,6 +29,7 @@ pub mod results;
 pub mod results_dir;
 pub mod runs;
 pub mod simulate;
+pub mod slo;
 pub mod study;
 pub mod sweep;
 pub mod tables;

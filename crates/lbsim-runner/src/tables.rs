@@ -18,8 +18,8 @@ use sim_core::config::Scenario;
 use sim_core::metrics::LowerBound;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::tables::{
-    BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
-    POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RECOVERY_SUFFIXES, RUN_KEYS,
+    BASELINE_KEY, CENSORED_SUFFIX, DOWNTIME_SUFFIXES, LOWER_BOUND_KEYS, PAIRED_KEYS,
+    PAIRED_SUFFIXES, POINT_KEY, POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
 };
 use sim_core::metrics::columns::{
     DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PERIOD_COLUMNS, PartColumn,
@@ -175,9 +175,9 @@ fn column_names(keys: &[KeyColumn], metrics: &[&Metric], suffixes: &[KeyColumn])
     let mut names: Vec<String> = keys.iter().map(|key| key.name.to_owned()).collect();
     for metric in metrics {
         let censored = metric.id.can_be_censored().then_some(&CENSORED_SUFFIX);
-        let is_median = metric.id == MetricId::TimeToRecoveryS && suffixes == POINT_SUFFIXES;
+        let is_median = metric.id == MetricId::DowntimeS && suffixes == POINT_SUFFIXES;
         let suffixes = if is_median {
-            &RECOVERY_SUFFIXES
+            &DOWNTIME_SUFFIXES
         } else {
             suffixes
         };
@@ -258,11 +258,9 @@ pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
             point.verdict_name(),
             point.too_short().to_string(),
             seconds_cell(point.suggested_duration_ns().unwrap_or(duration_ns)),
+            point.judge().verdict.to_string(),
             point
-                .slo_verdict()
-                .map_or_else(String::new, |it| it.to_string()),
-            point
-                .recovery()
+                .downtime()
                 .map_or_else(String::new, |it| it.recovered_runs.to_string()),
         ]);
         let bound = point.lower_bound();
@@ -272,10 +270,8 @@ pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
         );
         for &metric in &metrics {
             let estimate = point.estimate(metric);
-            if metric.id == MetricId::TimeToRecoveryS {
-                let times_s = point
-                    .recovery_of(metric)
-                    .map(|it| [it.median_s, it.min_s, it.max_s]);
+            if metric.id == MetricId::DowntimeS {
+                let times_s = point.downtime().map(|it| [it.median_s, it.min_s, it.max_s]);
                 cells.extend([0, 1, 2].map(|index| float_cell(times_s.map(|it| it[index]))));
             } else {
                 cells.extend(estimate_cells(estimate, metric.unit == "share"));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::columns::{Distribution, METRICS, Metric, MetricId, MetricRef};
-use super::incident::{RecoveryEstimate, errors_go_on};
+use super::incident::{Downtime, errors_go_on};
 use super::run_length::{BatchMeans, count_service_times};
 use super::stability::QueueGrowth;
 use crate::config::Scenario;
@@ -157,10 +157,7 @@ impl RunMetrics {
     fn is_censored(&self, id: MetricId) -> bool {
         match id {
             MetricId::Errors => errors_go_on(&[self]),
-            MetricId::TimeToRecoveryS => self
-                .incident
-                .as_ref()
-                .is_some_and(|it| it.recovery.is_censored()),
+            MetricId::DowntimeS => Downtime::for_runs(&[self]).is_some_and(|it| it.is_censored()),
             _ => self
                 .value(id)
                 .is_some_and(|value| self.is_lower_bound(id, value)),
@@ -218,7 +215,7 @@ impl MetricIndex {
     }
 
     /// Estimates the metric with its 95% confidence interval. A percentile is that of all `runs`
-    /// together, the time to recovery is their median, and any other metric is their mean.
+    /// together, the downtime is their median, and any other metric is their mean.
     /// Returns `None` if no run has a value.
     pub fn estimate<'r>(self, runs: impl Iterator<Item = &'r RunMetrics>) -> Option<Interval> {
         let runs: Vec<&RunMetrics> = runs.map(|run| run.scope(self.scope)).collect();
@@ -232,8 +229,8 @@ impl MetricIndex {
                 rank.quantile(),
             ));
         }
-        if self.metric == MetricId::TimeToRecoveryS {
-            return RecoveryEstimate::for_runs(&runs).map(|it| it.median());
+        if self.metric == MetricId::DowntimeS {
+            return Downtime::for_runs(&runs).map(|it| it.median());
         }
         let values: Vec<f64> = runs
             .iter()

@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 
 use lbsim_runner::results::{Point, Results};
+use lbsim_runner::slo::LimitKind;
 use serde::Serialize;
 use sim_core::config::{Fault, FaultKind, PolicyConfig, Scenario, ServerGroup};
 use sim_core::metrics::MetricId;
@@ -160,6 +161,16 @@ pub enum Warning {
         /// Start of the measurement window.
         window_start_ns: Nanos,
     },
+    /// A fault starts before the end of a stated warm-up, or so soon after it that the requests in
+    /// flight are not all measured.
+    WarmupHidesFault {
+        /// Start of the fault.
+        fault_ns: Nanos,
+        /// Start of the measurement window.
+        window_start_ns: Nanos,
+    },
+    /// The SLO states a limit on the downtime, but no point has one.
+    NoDowntime,
     /// Policies select by the reported load, but the design carries none.
     NoLoadReports {
         /// Labels of the affected policies.
@@ -222,6 +233,7 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
             .iter()
             .find_map(|point| check_fault_times(&point.study)),
     );
+    warnings.extend(check_downtime_limit(points));
     let policies = labels(points, |it| lacks_load_reports(it) && !is_formula(it));
     if !policies.is_empty() {
         warnings.push(Warning::NoLoadReports { policies });
@@ -284,15 +296,29 @@ pub fn check_durations(points: &[Point]) -> Option<Warning> {
 
 fn check_fault_times(scenario: &Scenario) -> Option<Warning> {
     let window_start_ns = scenario.window().start;
-    let fault = scenario.faults.iter().find(|fault| {
+    let is_over = |fault: &&Fault| {
         fault
             .for_ns
             .is_some_and(|for_ns| fault.at_ns.saturating_add(for_ns) <= window_start_ns)
-    })?;
-    Some(Warning::FaultDuringWarmup {
-        fault_ns: fault.at_ns,
-        window_start_ns,
+    };
+    Some(match scenario.faults.iter().find(is_over) {
+        Some(fault) => Warning::FaultDuringWarmup {
+            fault_ns: fault.at_ns,
+            window_start_ns,
+        },
+        None => Warning::WarmupHidesFault {
+            fault_ns: scenario.first_cut_off_fault_ns()?,
+            window_start_ns,
+        },
     })
+}
+
+fn check_downtime_limit(points: &[Point]) -> Option<Warning> {
+    let mut stated = points.iter().flat_map(|point| &point.study.slo);
+    let is_limited =
+        stated.any(|it| LimitKind::of(it) == Some(LimitKind::Downtime) && !it.is_off());
+    let has_incident = |point: &Point| point.study.incident(point.policy_index).is_some();
+    (is_limited && !points.iter().any(has_incident)).then_some(Warning::NoDowntime)
 }
 
 fn check_littles_law(point: &Point) -> Option<Warning> {

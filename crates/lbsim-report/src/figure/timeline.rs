@@ -63,7 +63,7 @@ struct Series<'r> {
     /// Its entry in the legend, or empty if it is alone in its panel.
     label: String,
     stroke: Stroke,
-    /// Its runs, by their time to recovery and then by their errors. There is at least one.
+    /// Its runs, by their downtime and then by their errors. There is at least one.
     runs: Vec<&'r IncidentResult>,
 }
 
@@ -118,13 +118,13 @@ impl Series<'_> {
         }
     }
 
-    /// Returns the mark of the median recovery, unless there is none to show.
+    /// Marks the end of the last outage of the median run, unless it has none or the downtime goes on.
     fn recovery_mark(&self) -> Option<Line> {
-        let recovery = self
-            .point
-            .recovery()
-            .filter(|it| !it.is_censored() && it.median_s > 0.0)?;
-        let mut sample = Sample::new(recovery.median_s, Some(0.0));
+        if self.point.downtime()?.is_censored() {
+            return None;
+        }
+        let end_ns = self.median_run().outages_ns.last()?.end;
+        let mut sample = Sample::new(self.to_x(end_ns), Some(0.0));
         sample.marks.push(Mark::Recovery);
         Some(Line {
             label: String::new(),
@@ -167,12 +167,7 @@ impl<'r> Timelines<'r> {
                 .filter_map(|run| run.incident.as_deref())
                 .collect();
             runs.first()?;
-            runs.sort_by_key(|run| {
-                (
-                    run.recovery.elapsed_ns,
-                    run.timeline.errors.iter().sum::<u64>(),
-                )
-            });
+            runs.sort_by_key(|run| (run.downtime_ns(), run.timeline.errors.iter().sum::<u64>()));
             let series = Series {
                 point,
                 label: labels::point(grid, &by_color, point),
@@ -192,7 +187,7 @@ impl<'r> Timelines<'r> {
         self.0.iter().flat_map(|(_, series)| series)
     }
 
-    /// Draws the error rate, and the p99 if the latency affects a time to recovery or a verdict.
+    /// Draws the error rate, and the p99 if the latency affects a downtime or a verdict.
     pub(super) fn draw(&self) -> Vec<Panel> {
         let mut charts = vec![self.chart("error rate", "error rate (%)", Quantity::ErrorPercent)];
         if self
@@ -208,9 +203,7 @@ impl<'r> Timelines<'r> {
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if self.series().any(|series| series.runs.len() > 1) {
-            notes.push(
-                "Each line is a run. The bold one has the median time to recovery.".to_owned(),
-            );
+            notes.push("Each line is a run. The bold one has the median downtime.".to_owned());
         }
         if self.series().any(|series| !series.shaded().is_empty()) {
             notes.push("A temporary fault is shaded.".to_owned());

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use lbsim_runner::json::to_value;
 use lbsim_runner::results::Point;
+use lbsim_runner::slo::SloVerdict;
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::metrics::incident::SloVerdict;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{LowerBound, METRICS, Metric};
 use sim_core::util::statistics::Interval;
@@ -17,9 +17,8 @@ use sim_core::util::time::seconds;
 pub struct PointJson {
     /// `null` with an incident, or if all runs failed.
     verdict: Option<Verdict>,
-    /// Absent with neither an SLO nor an incident.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    slo: Option<SloVerdict>,
+    /// By the default SLO if none is stated.
+    slo: SloVerdict,
     /// Whether the runs are too short for the confidence intervals to hold.
     too_short: bool,
     /// The length of each run.
@@ -73,7 +72,7 @@ impl PointJson {
                 .filter_map(bounded)
                 .collect(),
             verdict: point.verdict(),
-            slo: point.slo_verdict(),
+            slo: point.judge().verdict,
             too_short: point.too_short(),
             duration_s: seconds(point.study.duration_ns),
             suggested_duration_s: point.suggested_duration_ns().map(seconds),

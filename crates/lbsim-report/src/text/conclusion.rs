@@ -1,14 +1,15 @@
 //! States the smallest fleet or the highest load in a table that meets the SLO, and how an incident ends.
 
-use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit, meets_slo};
+use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit};
 use lbsim_runner::results::Point;
-use lbsim_runner::study::Expectation;
-use sim_core::metrics::{Metric, metric};
+use lbsim_runner::slo::{self, LimitKind, SloVerdict};
+use sim_core::metrics::{Metric, MetricId, metric};
+use sim_core::model::incident::{DEFAULT_MAX_P99_FACTOR, MIN_BASELINE_RESPONSES};
 use sim_core::util::format::unique;
 use sim_core::util::statistics::Interval;
 
 use super::{incident, labels};
-use crate::format::metrics;
+use crate::format::{metrics, number};
 
 /// Returns the conclusion from a table of `metric`. Most tables have none.
 pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
@@ -24,53 +25,61 @@ pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
             .collect(),
     };
     lines.extend(incident::describe_earlier_misses(grid));
-    lines.extend(incident::describe_unmeasured_faults(grid));
     lines.extend(incident::describe_hidden_states(grid));
-    let first = &grid.results.points[0].study.slo;
-    match &capacity {
-        Some(Capacity {
-            slo,
-            baseline: Some(value),
-            ..
-        }) => {
-            lines.push(format!(
-                "SLO: {} (2x the lowest at {value}).",
-                describe_bounds(slo)
-            ));
-        }
-        None if (lines.is_empty() || first.is_empty()) && !incident::is_judged(grid.results) => {}
-        _ if grid.points().any(|point| point.study.slo != *first) => {}
-        _ => lines.push(describe_slo(grid, first, capacity.is_some())),
+    let is_stated = grid.points().any(|point| !point.study.slo.is_empty());
+    if is_stated || capacity.is_some() || incident::is_judged(grid.results) {
+        lines.extend(describe_slo(grid));
     }
     lines
 }
 
-/// Describes a stated SLO or the default. With an incident, it says when the limits of a verdict apply.
-fn describe_slo(grid: &Grid<'_>, slo: &[Expectation], is_capacity: bool) -> String {
-    if grid.points().all(|point| point.incident().is_none()) {
-        return format!("SLO: {}.", describe_bounds(slo));
+/// Lists the limits that were applied, in one line for each distinct SLO.
+fn describe_slo(grid: &Grid<'_>) -> Vec<String> {
+    let describe = |limits: Vec<slo::Limit>| {
+        let has_limits = |point: &Point| point.slo_limits() == limits;
+        let points = grid.points().filter(|point| has_limits(point));
+        let checks: Vec<_> = points.flat_map(|point| point.judge().checks).collect();
+        let applied = limits
+            .iter()
+            .filter(|limit| checks.iter().any(|(it, _)| it == *limit));
+        let applied: Vec<String> = applied.map(describe_slo_limit).collect();
+        match incident::name_points(grid, has_limits) {
+            Some(names) if !names.is_empty() => format!("SLO for {names}: {}.", applied.join(", ")),
+            _ => format!("SLO: {}.", applied.join(", ")),
+        }
+    };
+    let distinct = unique(grid.points().map(Point::slo_limits));
+    let mut lines: Vec<String> = distinct.into_iter().map(describe).collect();
+    if let Some(names) = incident::name_points(grid, |point| point.judge().lacks_baseline) {
+        let statement = format!(
+            "With under {MIN_BASELINE_RESPONSES} responses before the fault, the p99 latency has no limit"
+        );
+        lines.push(incident::state_for(&statement, &names));
     }
-    let (limits, costs): (Vec<_>, Vec<_>) =
-        slo.iter().cloned().partition(|it| it.limit().is_some());
-    let default = incident::describe_default_slo(grid);
-    let (when, whole) = ("in the last third of each period", describe_bounds(&costs));
-    match (limits.is_empty(), costs.is_empty()) {
-        (true, true) if is_capacity => format!("SLO: {default}, {when}."),
-        (true, true) => format!("SLO: {default}."),
-        (true, false) => format!("SLO: {whole}. Recovery means {default}."),
-        (false, true) => format!("SLO: {}, {when}.", describe_bounds(&limits)),
-        (false, false) => format!("SLO: {}, {when}; {whole}.", describe_bounds(&limits)),
-    }
+    lines
 }
 
-fn describe_bounds(slo: &[Expectation]) -> String {
-    slo.iter()
-        .map(describe_bound)
-        .collect::<Vec<_>>()
-        .join(", ")
+/// Gives the p99 at the limits of the rows that have no incident, if the SLO says nothing about it.
+fn describe_unlimited_p99<'r>(grid: &Grid<'r>, capacity: &Capacity<'r>) -> Option<String> {
+    let is_unlimited = |point: &&Point| {
+        point.incident().is_none() && point.slo_limits().contains(&slo::Limit::BaselineP99)
+    };
+    let points = capacity
+        .answers(grid)
+        .map(|(_, point)| point)
+        .filter(is_unlimited);
+    let mut p99_ms: Vec<f64> = points
+        .filter_map(|it| it.mean(MetricId::LatencyMsP99))
+        .collect();
+    p99_ms.sort_by(f64::total_cmp);
+    let ends = [*p99_ms.first()?, *p99_ms.last()?].map(number::millis);
+    let range = unique(ends.into_iter()).join(" to ");
+    Some(format!(
+        "The p99 latency there is {range}. Set a limit with `--slo p99=`."
+    ))
 }
 
-fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
+fn describe_capacity<'r>(grid: &Grid<'r>, capacity: &Capacity<'r>) -> Vec<String> {
     let subject = match capacity.axis {
         CapacityAxis::Load => "Highest tested load",
         CapacityAxis::Servers => "Smallest tested size",
@@ -94,15 +103,8 @@ fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
     } else {
         distinct.map(describe).collect::<Vec<_>>().join("; ")
     };
-    let mut incidents = grid.points().filter_map(Point::incident).peekable();
-    let are_permanent = incidents.peek().is_some() && incidents.all(|it| it.periods.is_empty());
-    let has_limits = capacity.slo.iter().all(|bound| bound.limit().is_some());
-    let when = if has_limits && are_permanent {
-        " after recovery"
-    } else {
-        ""
-    };
-    let mut lines = vec![format!("{subject} that meets the SLO{when}: {answer}.")];
+    let mut lines = vec![format!("{subject} that meets the SLO: {answer}.")];
+    lines.extend(describe_unlimited_p99(grid, capacity));
     // A long table has these costs in its cells.
     if grid.rows.len() <= 1 {
         lines.extend(incident::describe_costs(grid, capacity));
@@ -128,15 +130,11 @@ fn describe_misses(grid: &Grid<'_>) -> Option<String> {
     if !grid.results.is_grid || grid.points().any(|point| point.study.slo.is_empty()) {
         return None;
     }
-    let misses = |point: &Point| !meets_slo(point, &point.study.slo);
-    let may_miss = |point: &Point| point.may_miss(&point.study.slo);
+    let name = |verdict| incident::name_points(grid, |point| point.judge().verdict == verdict);
     Some(
-        match (
-            incident::name_points(grid, misses),
-            incident::name_points(grid, may_miss),
-        ) {
+        match (name(SloVerdict::Missed), name(SloVerdict::Unclear)) {
             (Some(names), _) => incident::state_for("The SLO is missed", &names),
-            (None, Some(names)) => incident::state_for("The SLO may be missed", &names),
+            (None, Some(names)) => incident::state_for("The verdict on the SLO is unclear", &names),
             (None, None) => "Every setting meets the SLO.".to_owned(),
         },
     )
@@ -155,19 +153,27 @@ pub(super) fn describe_limit(limit: &Limit<'_>) -> String {
     }
 }
 
-fn describe_bound(bound: &Expectation) -> String {
-    let metric = metric(&bound.metric).expect("a valid scenario names only metrics");
-    let limit = Interval {
-        mean: bound.bound,
-        half_width: None,
-        is_lower_bound: false,
+fn describe_slo_limit(limit: &slo::Limit) -> String {
+    let bound = match limit {
+        slo::Limit::Bound(bound) => bound,
+        slo::Limit::BaselineP99 => {
+            let factor = number::multiple(DEFAULT_MAX_P99_FACTOR);
+            return format!("p99 <= {factor} that before the fault");
+        }
+        slo::Limit::SteadyQueues => return "steady queues".to_owned(),
     };
-    format!(
-        "{} {} {}",
-        metrics::label(metric),
-        bound.comparison,
-        metrics::format_with_unit(metric, limit)
-    )
+    let metric = metric(&bound.metric).expect("a valid scenario names only metrics");
+    let value = if LimitKind::of(bound) == Some(LimitKind::Downtime) {
+        format!("{} s", number::exact(bound.bound))
+    } else {
+        let estimate = Interval {
+            mean: bound.bound,
+            half_width: None,
+            is_lower_bound: false,
+        };
+        metrics::format_with_unit(metric, estimate)
+    };
+    format!("{} {} {value}", metrics::label(metric), bound.comparison)
 }
 
 #[cfg(test)]

@@ -41,8 +41,8 @@ pub fn render(periods: &[Period], points: &[Point]) -> String {
     if summaries.iter().any(|it| is_lowest_p99_passed_over(it)) {
         legend.push(PASSED_OVER_LEGEND.to_owned());
     }
-    if summaries.iter().flatten().any(|it| it.recovery.is_some()) {
-        legend.push("TTR: the time to recovery in s, from the start of the period".to_owned());
+    if summaries.iter().flatten().any(|it| it.downtime.is_some()) {
+        legend.push("DOWN: the downtime in s, which is the time outside the SLO".to_owned());
     }
     legend.push(
         "NOTICED: the time until all load balancers had marked the machines as up or down"
@@ -82,25 +82,34 @@ pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
     lines
 }
 
-/// Describes each fault on one line, if all `points` have the same faults.
+/// Describes each fault on one line, if all `points` have the same faults. The start of the first is
+/// omitted if it differs, as its default can.
 pub fn describe_common_faults(points: &[Point]) -> Vec<String> {
-    let describe = |point: &Point| {
-        let scenario = &point.study;
+    let describe = |point: &Point, omits_start: bool| {
+        let mut periods = Period::all(&point.study);
+        periods.retain(|period| !period.faults.is_empty());
+        let shown_start_ns = match periods.first() {
+            Some(first) if omits_start => first.time_ns.start,
+            _ => point.study.window().start,
+        };
         let mut lines = Vec::new();
-        for period in Period::all(scenario) {
+        for period in periods {
             let starts = period.faults.iter().filter(|it| !it.event.is_end);
-            lines.extend(
-                starts.map(|it| describe_fault(scenario, &period, it, scenario.window().start)),
-            );
+            lines
+                .extend(starts.map(|it| describe_fault(&point.study, &period, it, shown_start_ns)));
         }
         lines
     };
-    let first = describe(&points[0]);
-    if points.iter().all(|point| describe(point) == first) {
-        first
-    } else {
-        Vec::new()
+    for omits_start in [false, true] {
+        let first = describe(&points[0], omits_start);
+        if points
+            .iter()
+            .all(|point| describe(point, omits_start) == first)
+        {
+            return first;
+        }
     }
+    Vec::new()
 }
 
 fn describe_notice(seconds: Option<f64>) -> Option<String> {
@@ -188,14 +197,14 @@ fn result_columns(rows: &[Option<&PeriodSummary>]) -> [Column; 3] {
             Column::numbers(header, number::align(rows.iter().copied().map(to_cell)))
         };
     // The error rate of an incident would depend on the length of its period.
-    let has_recovery = rows.iter().flatten().any(|it| it.recovery.is_some());
-    let recovery_or_rate =
-        |row: Option<&PeriodSummary>| match row.map(|it| (it.recovery, it.error_rate)) {
+    let has_downtime = rows.iter().flatten().any(|it| it.downtime.is_some());
+    let downtime_or_rate =
+        |row: Option<&PeriodSummary>| match row.map(|it| (it.downtime, it.error_rate)) {
             None => String::new(),
-            Some((Some(recovery), _)) => {
-                metrics::format_estimate(MetricId::TimeToRecoveryS.metric(), recovery.median()).mean
+            Some((Some(downtime), _)) => {
+                metrics::format_estimate(MetricId::DowntimeS.metric(), downtime.median()).mean
             }
-            Some((None, _)) if has_recovery => "-".to_owned(),
+            Some((None, _)) if has_downtime => "-".to_owned(),
             Some((None, error_rate)) => percentage(error_rate),
         };
     [
@@ -203,8 +212,8 @@ fn result_columns(rows: &[Option<&PeriodSummary>]) -> [Column; 3] {
             (it.errors, it.has_best_errors)
         }),
         Column::numbers(
-            if has_recovery { "TTR" } else { "RATE" },
-            rows.iter().copied().map(recovery_or_rate),
+            if has_downtime { "DOWN" } else { "RATE" },
+            rows.iter().copied().map(downtime_or_rate),
         ),
         column("P99", MetricId::LatencyMsP99, |it| {
             (it.p99_ms, it.has_best_p99)

@@ -1,9 +1,8 @@
 //! The sentences that sum up the incidents of a table.
 
 use lbsim_runner::results::{Point, Results};
+use lbsim_runner::slo::SloVerdict;
 use sim_core::metrics::MetricId;
-use sim_core::metrics::incident::SloVerdict;
-use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, DEFAULT_MAX_P99_FACTOR};
 use sim_core::settings::units::format_duration;
 
 use super::labels;
@@ -15,10 +14,10 @@ use crate::format::{join_truncated, metrics};
 /// A run that ends too early is repeated with this many times its duration, or at least the default.
 const LONGER_RUN_FACTOR: u64 = 3;
 
-/// Returns whether the screen shows a time to recovery, whose meaning depends on the SLO.
+/// Returns whether the screen shows a downtime, whose meaning depends on the SLO.
 pub(super) fn is_judged(results: &Results) -> bool {
     let mut shown = metrics::shown(results).into_iter();
-    shown.any(|metric| metric.id == MetricId::TimeToRecoveryS)
+    shown.any(|metric| metric.id == MetricId::DowntimeS)
 }
 
 /// Names the points for which `holds` is true, by the dimensions that decide it. Returns `None` if
@@ -55,10 +54,10 @@ pub(super) fn state_for(statement: &str, names: &str) -> String {
 }
 
 fn is_unrecovered(point: &Point) -> bool {
-    point.recovery().is_some_and(|it| it.is_censored())
+    point.downtime().is_some_and(|it| it.is_censored())
 }
 
-/// Says which points do not recover, if the table shows the time to recovery.
+/// Says which points do not recover, if the table shows the downtime.
 pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
     if !is_judged(grid.results) {
         return None;
@@ -69,28 +68,21 @@ pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
             &names,
         ));
     }
-    let metric = MetricId::TimeToRecoveryS.metric();
+    let metric = MetricId::DowntimeS.metric();
     let times = grid.points().filter_map(|point| point.estimate(metric));
     let longest = times.max_by(|a, b| a.mean.total_cmp(&b.mean))?;
     let time = metrics::format_with_unit(metric, longest);
-    let has_several =
-        |point: &Point| point.study.events().iter().filter(|it| !it.is_end).count() > 1;
-    let (how, fault) = if grid.points().any(has_several) {
-        (" for good", "first fault")
-    } else {
-        ("", "fault")
-    };
     if longest.mean == 0.0 {
-        let is_met = |point: &Point| point.slo_verdict().is_none_or(|it| it == SloVerdict::Met);
+        let is_met = |point: &Point| point.judge().verdict == SloVerdict::Met;
         return grid
             .points()
             .all(is_met)
             .then(|| "The service stays within the SLO.".to_owned());
     }
     Some(if grid.results.points.len() == 1 {
-        format!("The service recovers{how} {time} after the start of the {fault}.")
+        format!("The service recovers, with {time} of downtime.")
     } else {
-        format!("Every setting recovers{how}, at most {time} after the start of the {fault}.")
+        format!("Every setting recovers, with at most {time} of downtime.")
     })
 }
 
@@ -102,19 +94,6 @@ pub(super) fn describe_earlier_misses(grid: &Grid<'_>) -> Option<String> {
     let names = name_points(grid, Point::misses_slo_before_fault)?;
     Some(state_for(
         "The SLO is already missed before the fault",
-        &names,
-    ))
-}
-
-/// Says that a stated warm-up hides the start of a fault. One at 0 s is a part of the setup.
-pub(super) fn describe_unmeasured_faults(grid: &Grid<'_>) -> Option<String> {
-    let names = name_points(grid, |point| {
-        let study = &point.study;
-        let mut faults = study.faults.iter();
-        faults.any(|fault| (1..study.warmup_ns).contains(&fault.at_ns))
-    })?;
-    Some(state_for(
-        "The start of a fault is in the warm-up, and is not measured",
         &names,
     ))
 }
@@ -155,16 +134,10 @@ pub(super) fn describe_hidden_states(grid: &Grid<'_>) -> Vec<String> {
 }
 
 /// Says what the incident costs at the limit of each row.
-pub(super) fn describe_costs(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
-    let describe = |row: &[Option<&Point>], value: &str| {
-        let columns = grid.columns.as_ref()?;
-        let point = row
-            .iter()
-            .flatten()
-            .find(|point| columns.value_of(point) == value)?;
-        let [time, errors] =
-            [MetricId::TimeToRecoveryS, MetricId::Errors].map(|id| point.estimate(id));
-        let time = metrics::format_with_unit(MetricId::TimeToRecoveryS.metric(), time?);
+pub(super) fn describe_costs<'r>(grid: &Grid<'r>, capacity: &Capacity<'r>) -> Vec<String> {
+    let describe = |(value, point): (&str, &Point)| {
+        let [time, errors] = [MetricId::DowntimeS, MetricId::Errors].map(|id| point.estimate(id));
+        let time = metrics::format_with_unit(MetricId::DowntimeS.metric(), time?);
         let mark = if errors?.is_lower_bound { "> " } else { "" };
         let errors = number::count(errors?.mean);
         let noun = if errors == "1" { "request" } else { "requests" };
@@ -173,32 +146,17 @@ pub(super) fn describe_costs(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<St
             name => format!(" for {name}"),
         };
         Some(format!(
-            "At {value}{name}, the fault costs {mark}{errors} {noun}, and recovery takes {time}."
+            "At {value}{name}, the fault costs {mark}{errors} {noun} and {time} of downtime."
         ))
     };
-    let rows = grid.cells.iter().zip(&capacity.limits);
-    rows.filter_map(|(row, limit)| describe(row, limit.value()?))
-        .collect()
-}
-
-/// Describes the SLO of an incident that states none. A fault near the start has no limit on the latency.
-pub(super) fn describe_default_slo(grid: &Grid<'_>) -> String {
-    let errors = format!("error rate <= {}", percentage(DEFAULT_MAX_ERROR_RATE));
-    if grid
-        .points()
-        .filter_map(Point::incident)
-        .all(|it| it.limits.len() == 1)
-    {
-        return errors;
-    }
-    let factor = number::multiple(DEFAULT_MAX_P99_FACTOR);
-    format!("{errors}, p99 latency <= {factor} that before the fault")
+    capacity.answers(grid).filter_map(describe).collect()
 }
 
 /// Suggests a longer run if a fault keeps some point from recovering within its run.
 pub fn suggest_longer_run(results: &Results) -> Option<String> {
     let is_open = |point: &&Point| {
-        is_unrecovered(point) && point.slo_verdict() != Some(SloVerdict::MissedBefore)
+        let settles = point.incident().is_some_and(|it| it.whole_run.is_none());
+        settles && is_unrecovered(point) && !point.misses_slo_before_fault()
     };
     let points = results.points.iter().filter(is_open);
     let longer_ns = |point: &Point| {

@@ -7,7 +7,7 @@ use crate::analysis::comparison::{
     find_best_points,
 };
 use lbsim_runner::results::Point;
-use sim_core::metrics::incident::SloVerdict;
+use lbsim_runner::slo::SloVerdict;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::settings::units::format_duration;
@@ -204,7 +204,7 @@ fn describe_unequal_runs(points: &[&Point], shown: &[&Metric]) -> Option<String>
 
 struct Builder<'a> {
     grid: &'a Grid<'a>,
-    /// The question about capacity. Its SLO replaces that of the scenario.
+    /// The question about capacity.
     capacity: Option<&'a Capacity<'a>>,
     /// The width that the table should not exceed.
     width: usize,
@@ -302,7 +302,7 @@ impl Builder<'_> {
             let style = CellStyle::plain(errors);
             columns.push(self.column(&metrics::header(errors), &style, &cells, None));
         }
-        let verdict = |point: &&Point| self.judge(point).map_or_else(String::new, Judgment::format);
+        let verdict = |point: &&Point| self.judge(point).map_or_else(String::new, format_verdict);
         columns.extend(text_column("SLO", points.iter().map(verdict)));
         columns.extend(text_column("STATUS", points.iter().map(|it| status(it))));
         let mut with_intervals = shown.iter().chain([&errors]);
@@ -379,8 +379,8 @@ impl Builder<'_> {
         let mut title = metrics::label_with_unit(metric);
         if !has_room {
             table = without_intervals;
-        } else if metric.id == MetricId::TimeToRecoveryS {
-            title += self.recovery_statistic();
+        } else if metric.id == MetricId::DowntimeS {
+            title += self.downtime_statistic();
         } else if self.has_intervals(metric) {
             title += " ± 95% confidence interval";
         }
@@ -416,10 +416,10 @@ impl Builder<'_> {
         let verdict = |row: Vec<&Point>| {
             let mut verdicts = unique(row.iter().filter_map(|point| self.judge(point)));
             if verdicts.len() > 1 {
-                verdicts.retain(|verdict| *verdict != Judgment::Clear(SloVerdict::Met));
+                verdicts.retain(|verdict| *verdict != SloVerdict::Met);
             }
             let located = verdicts.into_iter().map(|verdict| {
-                locate(&verdict.format(), &row, &|it| {
+                locate(&format_verdict(verdict), &row, &|it| {
                     self.judge(it) == Some(verdict)
                 })
             });
@@ -491,21 +491,12 @@ impl Builder<'_> {
     }
 
     /// Returns `None` if there is neither a stated SLO nor a question about capacity.
-    fn judge(&self, point: &Point) -> Option<Judgment> {
-        let slo = match self.capacity {
-            Some(capacity) => &capacity.slo,
-            None if point.study.slo.is_empty() => return None,
-            None => &point.study.slo,
-        };
-        Some(match point.judge(slo) {
-            SloVerdict::Met if point.may_miss(slo) => Judgment::PossiblyMet,
-            SloVerdict::Met if needs_recovery(point) => Judgment::MetAgain,
-            verdict => Judgment::Clear(verdict),
-        })
+    fn judge(&self, point: &Point) -> Option<SloVerdict> {
+        (self.capacity.is_some() || !point.study.slo.is_empty()).then(|| point.judge().verdict)
     }
 
-    /// Names the statistic of the time to recovery, if there are several runs.
-    fn recovery_statistic(&self) -> &'static str {
+    /// Names the statistic of the downtime, if there are several runs.
+    fn downtime_statistic(&self) -> &'static str {
         if self.grid.points().any(|point| point.runs.len() > 1) {
             ": median (range)"
         } else {
@@ -582,23 +573,14 @@ impl Builder<'_> {
         self.explained = self.legend.len();
         entries.sort();
         let mut footnotes = Vec::from_iter((!entries.is_empty()).then(|| entries.join("   ")));
-        if let Some(metric) = shown.iter().find(|it| it.id == MetricId::TimeToRecoveryS) {
+        if shown.iter().any(|it| it.id == MetricId::DowntimeS) {
             let statistic = if shown.len() > 1 {
-                self.recovery_statistic()
-            } else {
-                ""
-            };
-            let has_zero = self
-                .grid
-                .points()
-                .any(|point| point.mean(*metric) == Some(0.0));
-            let zero = if has_zero {
-                "   0: within the SLO throughout"
+                self.downtime_statistic()
             } else {
                 ""
             };
             footnotes.push(format!(
-                "Recovery counts from the start of the fault{statistic}{zero}"
+                "Downtime is the total time outside the SLO{statistic}"
             ));
         }
         if shown.iter().any(|it| is_lower_passed_over(self.grid, it)) {
@@ -609,35 +591,6 @@ impl Builder<'_> {
             table,
             footnotes,
             has_room: true,
-        }
-    }
-}
-
-/// The verdict on a point that meets the SLO and [`needs_recovery`].
-pub(super) const MET_AGAIN: &str = "met again";
-
-/// Returns whether the median run was outside the SLO for some time after its fault.
-pub(super) fn needs_recovery(point: &Point) -> bool {
-    let time = point.estimate(MetricId::TimeToRecoveryS.metric());
-    time.is_some_and(|time| time.mean > 0.0)
-}
-
-/// What the column `SLO` says about a point.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Judgment {
-    Clear(SloVerdict),
-    /// The estimates meet the SLO, but the runs leave a doubt.
-    PossiblyMet,
-    /// The SLO is met at the end of every period, but the service first had to recover.
-    MetAgain,
-}
-
-impl Judgment {
-    fn format(self) -> String {
-        match self {
-            Self::Clear(verdict) => format_verdict(verdict),
-            Self::PossiblyMet => style::warn("possibly met"),
-            Self::MetAgain => style::pass(MET_AGAIN),
         }
     }
 }
@@ -669,7 +622,7 @@ impl<'a> CellStyle<'a> {
 }
 
 /// Formats a verdict on the SLO in its color.
-pub(super) fn format_verdict(verdict: SloVerdict) -> String {
+fn format_verdict(verdict: SloVerdict) -> String {
     match verdict {
         SloVerdict::Met => style::pass(verdict),
         _ => style::warn(verdict),

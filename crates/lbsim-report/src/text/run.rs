@@ -12,11 +12,9 @@ use lbsim_runner::results::{Point, Results};
 use lbsim_trace::SkippedLines;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::{self, ZoneMetrics};
-use sim_core::metrics::incident::SloVerdict;
 use sim_core::model::result::RunResult;
 
 use super::conclusion::conclude;
-use super::results_table::{MET_AGAIN, needs_recovery};
 use super::results_table::{ResultsTable, describe_run_lengths, status};
 use super::sweep::describe_missed_failures;
 use super::{assertions, events, lower_bound, scenario, settings};
@@ -70,9 +68,8 @@ impl RunScreen<'_> {
         let periods = Period::all(scenario);
         let with_faults: Vec<&Period> = periods.iter().filter(|it| !it.faults.is_empty()).collect();
         // The totals of a single incident do not depend on the time before it.
-        let is_one_incident = with_faults.len() == 1 && points[0].incident().is_some();
-        let has_periods = periods.len() > 1 && (!is_one_incident || self.is_verbose);
-        if let ([only], false) = (&with_faults[..], has_periods) {
+        let has_periods = with_faults.len() > 1;
+        if let [only] = &with_faults[..] {
             setup = setup.rows("Fault", events::describe_faults(only, points));
         }
         let mut text = setup.to_string();
@@ -103,7 +100,7 @@ impl RunScreen<'_> {
                 .collect();
             let _ = write!(text, "\n{}", chart::latencies(&latencies));
         }
-        if has_totals || with_faults.len() == 1 {
+        if has_totals {
             tail = tail.append(errors(points));
         }
         let expectations = self.assertions.iter().map(assertions::describe);
@@ -130,15 +127,7 @@ fn per_policy(points: &[Point], describe: fn(&Point) -> Option<String>) -> Vec<S
 }
 
 fn describe_slo(point: &Point) -> Option<String> {
-    if point.study.slo.is_empty() {
-        return None;
-    }
-    let verdict = point.slo_verdict()?;
-    Some(match point.incident() {
-        Some(_) if verdict == SloVerdict::Met && needs_recovery(point) => MET_AGAIN.to_owned(),
-        Some(_) => verdict.to_string(),
-        None => format!("{verdict} over the whole run"),
-    })
+    (!point.study.slo.is_empty()).then(|| point.judge().verdict.to_string())
 }
 
 /// Returns the row that counts the errors of each policy by outcome.
@@ -303,6 +292,19 @@ pub fn describe_warning(warning: &Warning) -> String {
             number::duration(*fault_ns),
             number::duration(*window_start_ns)
         ),
+        Warning::WarmupHidesFault {
+            fault_ns,
+            window_start_ns,
+        } => format!(
+            "The measurement starts at {}, so it omits requests that the fault at {} meets in flight. \
+             Shorten `warmup`, or start the fault later.",
+            number::duration(*window_start_ns),
+            number::duration(*fault_ns)
+        ),
+        Warning::NoDowntime => {
+            "The limit on the downtime has no effect, because no fault starts or ends during the measurement."
+                .to_owned()
+        }
         Warning::NoLoadReports { policies } => format!(
             "In a design without load reports, only a load balancer's own requests count for \
              {}. To send the load in responses, set `heartbeat.piggyback=true`.",

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::analysis::comparison::{Capacity, Grid};
+use crate::analysis::comparison::Grid;
 use lbsim_runner::results::{Point, Results};
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::metrics::{Metric, MetricId};
@@ -112,9 +112,6 @@ pub fn findings(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
     let mut notes = Vec::new();
     if grid.has_unequal_load() {
         notes.push(UNEQUAL_LOAD.to_owned());
-    }
-    if Capacity::find(grid, metrics[0]).is_some_and(|it| it.baseline.is_some()) {
-        notes.push("Set the limits with --slo.".to_owned());
     }
     if let (Some(axis), false) = (&grid.columns, ResultsTable::is_list(grid)) {
         for follower in grid.followers(axis) {

@@ -6,8 +6,8 @@
 use super::prelude::*;
 use crate::messages::work::Work;
 use crate::model::origin::{Origin, Session};
-use crate::model::result::RequestOutcome;
-use crate::node::counters::KindCounters;
+use crate::model::result::{LoggedRequest, RequestOutcome};
+use crate::node::counters::WorkerBuffers;
 use crate::node::statuses::Destination;
 use crate::node::traffic::Arrival;
 use crate::util::time::Nanos;
@@ -52,21 +52,14 @@ pub(crate) fn failover(
             key,
             origin,
         } = arrival;
-        move_clients(
-            params,
-            at_ns + 1,
-            statuses,
-            traffic,
-            counters,
-            &mut worker.kinds,
-        );
+        move_clients(params, at_ns + 1, statuses, traffic, counters, worker);
         match statuses.route(node, at_ns) {
             Destination::Original => traffic[node as usize].inject(node, arrival),
             Destination::Redirected(other) => traffic[other as usize].inject(node, arrival),
             _ if params.is_bad_request(work) => {}
             destination => {
                 let outcome =
-                    count_failure(params, &mut counters[node as usize], at_ns, destination);
+                    count_failure(params, counters, worker, (node, at_ns, key), destination);
                 let work = params.work_with_key(work, key, origin);
                 worker
                     .kinds
@@ -74,14 +67,7 @@ pub(crate) fn failover(
             }
         }
     }
-    move_clients(
-        params,
-        end_ns,
-        statuses,
-        traffic,
-        counters,
-        &mut worker.kinds,
-    );
+    move_clients(params, end_ns, statuses, traffic, counters, worker);
     wakeups.fill(NextWakeup::default());
 }
 
@@ -93,7 +79,7 @@ fn move_clients(
     statuses: &mut NodeStatuses,
     traffic: &mut [Traffic],
     counters: &mut [NodeCounters],
-    kinds: &mut KindCounters,
+    worker: &mut WorkerBuffers,
 ) {
     loop {
         let senders = statuses.unavailable.iter().filter_map(|&node| {
@@ -119,13 +105,13 @@ fn move_clients(
             destination => {
                 clients.think(client, at_ns);
                 let outcome =
-                    count_failure(params, &mut counters[node as usize], at_ns, destination);
+                    count_failure(params, counters, worker, (node, at_ns, 0), destination);
                 // The client has not drawn a request, so the time stands in for the random bits.
                 let origin = Origin::Client {
                     number: client,
                     session: Session::default(),
                 };
-                kinds.record(
+                worker.kinds.record(
                     params,
                     (Work::from_bits(at_ns), origin),
                     at_ns..at_ns,
@@ -136,11 +122,12 @@ fn move_clients(
     }
 }
 
-/// Counts a request that reached no node, and returns its outcome.
+/// Counts and logs a request with `key` that was meant for `node` but reached none. Returns its outcome.
 fn count_failure(
     params: &RunParams,
-    counters: &mut NodeCounters,
-    at_ns: Nanos,
+    counters: &mut [NodeCounters],
+    worker: &mut WorkerBuffers,
+    (node, at_ns, key): (u32, Nanos, u64),
     destination: Destination,
 ) -> RequestOutcome {
     let outcome = if destination == Destination::Lost {
@@ -148,6 +135,17 @@ fn count_failure(
     } else {
         RequestOutcome::Rejected
     };
+    if let Some(log) = &mut worker.log {
+        log.push(LoggedRequest {
+            end_ns: at_ns,
+            node,
+            arrived_ns: at_ns,
+            attempt: None,
+            outcome,
+            key,
+        });
+    }
+    let counters = &mut counters[node as usize];
     counters.record_arrival(params, at_ns);
     counters.record_failure(params, at_ns..at_ns, outcome);
     outcome

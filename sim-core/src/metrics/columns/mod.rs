@@ -147,8 +147,7 @@ impl MetricId {
 
     /// Returns whether the end of a run can make the value a lower bound.
     pub fn can_be_censored(self) -> bool {
-        self.error_rate_of_latency().is_some()
-            || matches!(self, Self::Errors | Self::TimeToRecoveryS)
+        self.error_rate_of_latency().is_some() || matches!(self, Self::Errors | Self::DowntimeS)
     }
 
     /// Returns which percentile of the request latency this is, or `None` for any other metric.

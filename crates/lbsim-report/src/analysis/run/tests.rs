@@ -68,6 +68,19 @@ fn a_policy_that_cannot_use_its_input_causes_a_warning() {
 }
 
 #[test]
+fn a_limit_on_the_downtime_causes_a_warning_if_no_point_has_one() {
+    let (limit, crash) = ("slo.downtime_s = '<= 5'", "faults = [{ crash = {} }]");
+    for (changes, expected) in [
+        (["", limit], &[Warning::NoDowntime][..]),
+        ([crash, limit], &[]),
+        (["", "slo.downtime_s = 'off'"], &[]),
+    ] {
+        let points = changes.map(|changes| point(changes, &[]));
+        assert_eq!(warnings(&results(points.into())), expected, "{changes:?}");
+    }
+}
+
+#[test]
 fn faults_outside_the_measurement_window_cause_warnings() {
     let warn = |fault: &str| {
         warnings(&results(vec![point(
@@ -83,7 +96,14 @@ fn faults_outside_the_measurement_window_cause_warnings() {
         warn("at = '1s', for = '9s', crash.servers = '0..1'"),
         [too_early]
     );
-    assert_eq!(warn("at = '1s', for = '10s', crash.servers = '0..1'"), []);
+    let hidden = Warning::WarmupHidesFault {
+        fault_ns: SECOND,
+        window_start_ns: 10 * SECOND,
+    };
+    assert_eq!(
+        warn("at = '1s', for = '10s', crash.servers = '0..1'"),
+        [hidden]
+    );
 
     // The restart of four servers takes 35 s, the failure timeout 0.35 s and the failover 1 s.
     let restart = "restart = { every = '10s', down = '5s', grace = '0s' }";

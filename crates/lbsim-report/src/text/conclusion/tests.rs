@@ -2,14 +2,14 @@
 //! the numbers in the CSV files.
 
 use std::fmt::Write;
+use std::sync::Arc;
 
 use crate::analysis::comparison::fixtures::results_from_csv;
 use lbsim_runner::results::Results;
+use lbsim_runner::study::Expectation;
 use lbsim_runner::tables::write_runs_csv;
 use proptest::collection::vec;
 use proptest::prelude::*;
-
-use sim_core::metrics::MetricId;
 
 use super::*;
 
@@ -18,6 +18,7 @@ const POLICIES: [&str; 3] = ["a", "b", "c"];
 const VALUES: [u32; 4] = [16, 1, 64, 4];
 /// Student's t for 95% confidence and three runs.
 const T_95: f64 = 4.302_652_73;
+const LIMIT_MS: f64 = 200.0;
 
 /// The level of a point's p99, the noise of each of its runs, and its errors in units of 0.4%.
 type Invented = (u32, [u32; 3], u32);
@@ -49,7 +50,12 @@ fn invent(key: &str, points: &[Invented]) -> Results {
             );
         }
     }
-    results_from_csv(&csv)
+    let mut results = results_from_csv(&csv);
+    for point in &mut results.points {
+        let limit = Expectation::parse("latency_ms_p99", &format!("<= {LIMIT_MS}"));
+        Arc::make_mut(&mut point.study).slo.extend(limit);
+    }
+    results
 }
 
 fn sentences(results: &Results) -> Vec<String> {
@@ -91,19 +97,6 @@ impl Csv {
             .map(|row| row.2[column])
             .collect()
     }
-
-    fn mean(&self, value: u32, policy: &str, column: usize) -> f64 {
-        self.runs(value, policy, column).iter().sum::<f64>() / 3.0
-    }
-
-    fn sorted(&self, value: u32, column: usize) -> [&str; 3] {
-        let mut policies = POLICIES;
-        policies.sort_by(|a, b| {
-            self.mean(value, a, column)
-                .total_cmp(&self.mean(value, b, column))
-        });
-        policies
-    }
 }
 
 /// Returns the ends of the 95% confidence interval of the mean of three values.
@@ -123,32 +116,27 @@ proptest! {
         let results = invent(if is_load { "traffic" } else { "servers.0.count" }, &points);
         let (csv, lines) = (Csv::new(&results), sentences(&results));
         let easiest_first = if is_load { [1, 4, 16, 64] } else { [64, 16, 4, 1] };
-        let lowest = easiest_first.map(|value| csv.mean(value, csv.sorted(value, P99)[0], P99));
-        if lowest.iter().any(|other| lowest[0] > 2.0 * other) {
-            prop_assert!(lines.iter().all(|line| !line.contains("SLO")), "{lines:?}");
-            return Ok(());
-        }
-        let limit = lines[1].strip_prefix("SLO: error rate <= 1%, p99 latency <= ").expect(&lines[1]);
-        let limit_ms: f64 = limit.split_once(" ms").expect(limit).0.parse().expect(limit);
+        prop_assert_eq!(&lines[1], "SLO: error rate <= 1%, p99 latency <= 200 ms, steady queues");
         for claim in lines[0].split_once("SLO: ").expect(&lines[0]).1.split("; ") {
             let (limit, policies) = claim.split_once(" for ").unwrap_or((claim, "a, b, c"));
             for policy in policies.split(", ") {
-                let misses = easiest_first
-                    .map(|it| csv.mean(it, policy, P99) > limit_ms || csv.mean(it, policy, ERRORS) > 0.01);
-                let is_certain = |value: u32| {
-                    interval(&csv.runs(value, policy, P99))[1] <= limit_ms
-                };
-                let expected = match misses.iter().rposition(|misses| !misses) {
-                    _ if !misses.is_sorted() => "no clear limit".to_owned(),
-                    Some(hardest) if !is_certain(easiest_first[hardest]) => {
-                        let possibly = format!("possibly {}", easiest_first[hardest]);
-                        match easiest_first[..hardest].iter().rfind(|value| is_certain(**value)) {
-                            Some(certain) => format!("{certain} ({possibly})"),
-                            None => possibly,
-                        }
-                    }
-                    Some(hardest) => easiest_first[hardest].to_string(),
-                    None => "none".to_owned(),
+                // Each value is 0 if it meets both limits, 2 if it misses one, and otherwise 1.
+                let ranks = easiest_first.map(|value| {
+                    let rank = |(column, limit): (usize, f64)| {
+                        let ends = interval(&csv.runs(value, policy, column));
+                        ends.iter().filter(|end| **end > limit).count()
+                    };
+                    rank((P99, LIMIT_MS)).max(rank((ERRORS, 0.01)))
+                });
+                let missed = ranks.iter().position(|it| *it == 2).unwrap_or(4);
+                let met = ranks.iter().take_while(|it| **it == 0).count();
+                let unclear = ranks[..missed].iter().rposition(|it| *it == 1);
+                let expected = match (met, unclear.map(|it| easiest_first[it])) {
+                    _ if ranks[missed..].contains(&0) => "no clear limit".to_owned(),
+                    (0, None) => "none".to_owned(),
+                    (0, Some(possibly)) => format!("possibly {possibly}"),
+                    (_, None) => easiest_first[met - 1].to_string(),
+                    (_, Some(possibly)) => format!("{} (possibly {possibly})", easiest_first[met - 1]),
                 };
                 prop_assert_eq!(limit, expected);
             }

@@ -1,0 +1,244 @@
+//! The limits of the service level objective (SLO), and the verdict on them.
+//!
+//! [`Study::slo_limits_for`] completes the stated limits with the defaults. [`Point::judge`] compares an
+//! interval with each of them, and the worst result is the verdict.
+//!
+//! | Limit | Interval |
+//! |---|---|
+//! | The downtime | That of the median of the runs |
+//! | The error rate and the latency, with an incident | That of the excess of bad requests afterward |
+//! | The same without an incident, or if the run never stops changing | That of the whole run |
+//! | Any other metric | That of the whole run |
+
+use std::fmt;
+
+use serde::Serialize;
+use sim_core::config::Scenario;
+use sim_core::metrics::incident::judged_excess;
+use sim_core::metrics::results::RunMetrics;
+use sim_core::metrics::stability::queues_keep_growing;
+use sim_core::metrics::{MetricId, MetricRef};
+use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
+use sim_core::util::format::unique;
+use sim_core::util::statistics::Interval;
+
+use crate::results::Point;
+use crate::study::{Expectation, Study};
+
+/// The downtime that the default SLO allows. It is a convention: limits from 5 s to 20 s gave the same
+/// answers to 80 questions about capacity.
+const DEFAULT_MAX_DOWNTIME_S: f64 = 10.0;
+
+/// Whether a point meets a limit or its whole SLO, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SloVerdict {
+    /// The whole interval is within the limit.
+    Met,
+    /// The interval includes the limit, or the runs are too short to tell.
+    Unclear,
+    /// The whole interval is beyond the limit.
+    Missed,
+}
+
+impl SloVerdict {
+    /// Judges an interval by whether each of its ends is within the limit.
+    const fn from_ends(are_within: [bool; 2]) -> Self {
+        match are_within {
+            [true, true] => Self::Met,
+            [false, false] => Self::Missed,
+            _ => Self::Unclear,
+        }
+    }
+}
+
+impl fmt::Display for SloVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// One limit of an SLO.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Limit {
+    /// A bound on a metric, stated or by default.
+    Bound(Expectation),
+    /// The p99 latency may be twice that before the fault.
+    BaselineP99,
+    /// The queues must not keep growing. It is unclear if the runs are too short.
+    SteadyQueues,
+}
+
+impl Limit {
+    /// Returns what a run with an incident must count for this limit, or `None` if it needs nothing.
+    pub fn measured(&self) -> Option<SloLimit> {
+        match self {
+            Self::Bound(bound) => bound.limit(),
+            Self::BaselineP99 => Some(SloLimit::BaselineP99),
+            Self::SteadyQueues => None,
+        }
+    }
+}
+
+/// The kinds of limit that have a default. A stated limit replaces only the default of its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LimitKind {
+    /// The error rate, or the success rate.
+    ErrorRate,
+    /// Any percentile of the latency, or its maximum.
+    Percentile,
+    /// The downtime.
+    Downtime,
+}
+
+impl LimitKind {
+    /// Returns the kind of `bound`, or `None` if it only adds a limit, as one on the mean latency does.
+    pub fn of(bound: &Expectation) -> Option<Self> {
+        match MetricId::from_name(&bound.metric)? {
+            MetricId::ErrorRate | MetricId::SuccessRate => Some(Self::ErrorRate),
+            MetricId::DowntimeS => Some(Self::Downtime),
+            MetricId::LatencyMsMax => Some(Self::Percentile),
+            id => id.latency_percentile().map(|_| Self::Percentile),
+        }
+    }
+
+    fn default_limit(self) -> Limit {
+        let at_most = |id: MetricId, bound| {
+            Limit::Bound(Expectation {
+                policy: None,
+                metric: id.name().to_owned(),
+                comparison: "<=",
+                bound,
+            })
+        };
+        match self {
+            Self::ErrorRate => at_most(MetricId::ErrorRate, DEFAULT_MAX_ERROR_RATE),
+            Self::Percentile => Limit::BaselineP99,
+            Self::Downtime => at_most(MetricId::DowntimeS, DEFAULT_MAX_DOWNTIME_S),
+        }
+    }
+}
+
+impl Study {
+    /// Returns the SLO of the policy with this name, or that of all policies which `[slo]` does not name.
+    /// It has the stated limits that are not `off`, and the default of each kind that is not stated.
+    pub fn slo_limits_for(&self, policy: Option<&str>) -> Vec<Limit> {
+        let mut stated: Vec<&Expectation> = self.slo.iter().collect();
+        stated.retain(|it| it.policy.is_none() || it.policy.as_deref() == policy);
+        let is_lifted = |bound: &Expectation| {
+            let mut of_policy = stated.iter().filter(|it| it.policy.is_some());
+            bound.is_off() || of_policy.any(|it| it.is_off() && it.metric == bound.metric)
+        };
+        let mut limits = Vec::new();
+        let kinds = [
+            LimitKind::ErrorRate,
+            LimitKind::Percentile,
+            LimitKind::Downtime,
+        ];
+        for kind in kinds.map(Some).into_iter().chain([None]) {
+            let mut bounds = stated.clone();
+            bounds.retain(|bound| LimitKind::of(bound) == kind);
+            if bounds.is_empty() {
+                limits.extend(kind.map(LimitKind::default_limit));
+            }
+            bounds.retain(|bound| !is_lifted(bound));
+            limits.extend(bounds.into_iter().cloned().map(Limit::Bound));
+        }
+        limits.push(Limit::SteadyQueues);
+        limits
+    }
+
+    /// Returns the value of [`Scenario::measured_limits`]. Without faults, it does not depend on the SLO,
+    /// so that another SLO needs no new runs.
+    pub fn limits_to_measure(&self) -> Vec<(Option<String>, Vec<SloLimit>)> {
+        if self.faults.is_empty() {
+            return Scenario::default().measured_limits;
+        }
+        let named = self.slo.iter().map(|bound| bound.policy.clone());
+        let measure = |policy: Option<String>| {
+            let limits = self.slo_limits_for(policy.as_deref());
+            (policy, limits.iter().filter_map(Limit::measured).collect())
+        };
+        let policies = unique(std::iter::once(None).chain(named));
+        policies.into_iter().map(measure).collect()
+    }
+}
+
+/// The verdict on a point, and how it follows from the limits.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SloResult {
+    /// The worst result of `checks`.
+    pub verdict: SloVerdict,
+    /// The limits that were applied, each with its result. Without an incident, the downtime and
+    /// [`Limit::BaselineP99`] have nothing to check.
+    pub checks: Vec<(Limit, SloVerdict)>,
+    /// Whether some run had too few responses before the fault for [`Limit::BaselineP99`].
+    pub lacks_baseline: bool,
+}
+
+/// Returns the ends of an estimate. One run has no interval, and a lower bound has no top.
+fn ends(estimate: Interval) -> [f64; 2] {
+    if estimate.is_lower_bound {
+        [estimate.mean, f64::INFINITY]
+    } else {
+        [estimate.low(), estimate.high()].map(|end| end.unwrap_or(estimate.mean))
+    }
+}
+
+impl Point {
+    /// Returns the SLO of this point. See [`Study::slo_limits_for`].
+    pub fn slo_limits(&self) -> Vec<Limit> {
+        self.study.slo_limits_for(Some(self.config().name()))
+    }
+
+    /// Judges the runs by the SLO, which is the default one if none is stated.
+    pub fn judge(&self) -> SloResult {
+        let runs: Vec<&RunMetrics> = self.run_metrics().collect();
+        let check = |limit: Limit| self.check(&limit, &runs).map(|verdict| (limit, verdict));
+        let checks: Vec<_> = self.slo_limits().into_iter().filter_map(check).collect();
+        let verdicts = checks.iter().map(|(_, verdict)| *verdict);
+        let mut incidents = runs.iter().filter_map(|run| run.incident.as_deref());
+        SloResult {
+            verdict: verdicts.fold(SloVerdict::Met, SloVerdict::max),
+            lacks_baseline: incidents.any(|it| it.limits.contains(&SloLimit::BaselineP99)),
+            checks,
+        }
+    }
+
+    /// Returns the result of one limit, or `None` if it has nothing to check.
+    fn check(&self, limit: &Limit, runs: &[&RunMetrics]) -> Option<SloVerdict> {
+        let has_afterward = self.incident().is_some_and(|it| it.whole_run.is_none());
+        let bound = match limit {
+            Limit::SteadyQueues if queues_keep_growing(runs) => return Some(SloVerdict::Missed),
+            Limit::SteadyQueues if self.too_short() => return Some(SloVerdict::Unclear),
+            Limit::SteadyQueues => return Some(SloVerdict::Met),
+            Limit::Bound(bound) if !has_afterward || bound.limit().is_none() => bound,
+            Limit::Bound(_) | Limit::BaselineP99 => return self.check_excess(limit, runs),
+        };
+        let ends = if LimitKind::of(bound) == Some(LimitKind::Downtime) {
+            self.downtime()?.interval_s
+        } else {
+            let estimate = MetricRef::parse(&bound.metric).and_then(|it| self.estimate(it));
+            estimate.map_or([f64::NEG_INFINITY, f64::INFINITY], ends)
+        };
+        Some(SloVerdict::from_ends(ends.map(|end| bound.accepts(end))))
+    }
+
+    /// Returns the result of a limit against which the incident was measured, or `None` if no run has it.
+    fn check_excess(&self, limit: &Limit, runs: &[&RunMetrics]) -> Option<SloVerdict> {
+        let measured = self.study.measured_limits_for(self.policy_index);
+        let index = measured
+            .iter()
+            .position(|it| Some(*it) == limit.measured())?;
+        let excess = judged_excess(runs, index)?;
+        let mut incidents = runs.iter().filter_map(|run| run.incident.as_deref());
+        Some(if incidents.any(|it| it.is_stuck) {
+            SloVerdict::Missed
+        } else {
+            SloVerdict::from_ends(ends(excess).map(|end| end <= 0.0))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

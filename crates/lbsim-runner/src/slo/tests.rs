@@ -1,0 +1,240 @@
+//! Each rule of the SLO as one row of a table, on invented runs.
+
+use std::sync::Arc;
+
+use sim_core::model::incident::{IncidentResult, Requests};
+use sim_core::util::time::{MILLISECOND, SECOND};
+
+use super::*;
+use crate::results::Run;
+
+const SCENARIO: &str = "duration = '100s'\npolicy = ['random', 'round_robin']
+    workload.arrivals.poisson.rate = '100/s'\nfaults = [{ crash = {} }]
+    servers = [{ count = 4, concurrency = 8, service_time.constant.mean = '10ms' }]";
+
+/// Returns a study whose `[slo]` has these entries, such as `errors<=5 downtime_s=off`.
+fn study(slo: &str) -> Study {
+    let entry = |entry: &str| {
+        let (key, bound) = entry.split_at(entry.find(['<', '>', '=']).expect(entry));
+        format!("\nslo.{key} = '{}'", bound.trim_start_matches('='))
+    };
+    let entries: String = slo.split_whitespace().map(entry).collect();
+    Study::parse(
+        &format!("{SCENARIO}{entries}"),
+        &[],
+        &|_| Err(String::new()),
+    )
+    .expect(slo)
+}
+
+fn name(limit: &Limit) -> String {
+    match limit {
+        Limit::Bound(it) => format!("{}{}{}", it.metric, it.comparison, it.bound),
+        Limit::BaselineP99 => "baseline".to_owned(),
+        Limit::SteadyQueues => "queues".to_owned(),
+    }
+}
+
+#[test]
+fn a_stated_limit_replaces_only_the_default_of_its_kind() {
+    #[rustfmt::skip]
+    let rows = [
+        ("", "error_rate<=0.01 baseline downtime_s<=10"),
+        ("error_rate<=5%", "error_rate<=0.05 baseline downtime_s<=10"),
+        ("success_rate>=0.9", "success_rate>=0.9 baseline downtime_s<=10"),
+        ("latency_ms_p95<=70", "error_rate<=0.01 latency_ms_p95<=70 downtime_s<=10"),
+        ("latency_ms_max<=70", "error_rate<=0.01 latency_ms_max<=70 downtime_s<=10"),
+        ("downtime_s<=5", "error_rate<=0.01 baseline downtime_s<=5"),
+        ("errors<=5", "error_rate<=0.01 baseline downtime_s<=10 errors<=5"),
+        ("latency_ms_mean<=5", "error_rate<=0.01 baseline downtime_s<=10 latency_ms_mean<=5"),
+        ("error_rate=off", "baseline downtime_s<=10"),
+        ("latency_ms_p99=off", "error_rate<=0.01 downtime_s<=10"),
+        ("downtime_s=off", "error_rate<=0.01 baseline"),
+        ("random.error_rate<=5%", "error_rate<=0.05 baseline downtime_s<=10"),
+        ("round_robin.error_rate<=5%", "error_rate<=0.01 baseline downtime_s<=10"),
+        ("error_rate<=5% random.error_rate=off", "baseline downtime_s<=10"),
+        ("error_rate=off random.error_rate<=5%", "error_rate<=0.05 baseline downtime_s<=10"),
+    ];
+    for (slo, expected) in rows {
+        let study = study(slo);
+        let limits = study.slo_limits_for(Some("random"));
+        let names: Vec<String> = limits.iter().map(name).collect();
+        assert_eq!(names.join(" "), format!("{expected} queues"), "{slo}");
+        let measured: Vec<SloLimit> = limits.iter().filter_map(Limit::measured).collect();
+        assert_eq!(study.measured_limits_for(0), measured, "{slo}");
+    }
+    assert_eq!(
+        study("").measured_limits,
+        Scenario::default().measured_limits
+    );
+}
+
+/// Invents a run from words such as `down=3 late=11`. Each time span has 1,000 requests.
+///
+/// | Word | Meaning |
+/// |---|---|
+/// | `down=S` | The run has an incident with this downtime. |
+/// | `late=N`, `slow=N` | The errors and the slow requests afterward |
+/// | `errors=N`, `all_slow=N` | The same in the whole run |
+/// | `trace`, `endless` | The traffic or a fault never stops changing. |
+/// | `early` | Too few responses precede the fault. |
+/// | `stuck`, `growing`, `short` | All clients wait, the queues grow, or the run is too short. |
+fn run(study: &Study, words: &str) -> RunMetrics {
+    let has = |word: &str| words.split(' ').any(|it| it == word);
+    let number = |key: &str| {
+        let value = words.split(' ').find_map(|it| it.strip_prefix(key));
+        value.map(|it| it.parse::<u64>().expect(words))
+    };
+    let [late, slow, errors] = ["late=", "slow=", "errors="].map(|it| number(it).unwrap_or(0));
+    let resolve = |limit: &SloLimit| match limit {
+        SloLimit::BaselineP99 if !has("early") => SloLimit::percentile(0.99, 50 * MILLISECOND),
+        _ => *limit,
+    };
+    let limits: Vec<SloLimit> = study.measured_limits_for(0).iter().map(resolve).collect();
+    let requests = |failed, slow| {
+        let bad = |limit: &SloLimit| match limit {
+            SloLimit::Errors { .. } => failed,
+            _ => slow,
+        };
+        Requests {
+            count: 1_000,
+            failed,
+            with_latency: 1_000,
+            latency_sum_ns: 0,
+            bad: limits.iter().map(bad).collect(),
+        }
+    };
+    let incident = |seconds: u64| IncidentResult {
+        has_endless_fault: has("endless"),
+        limits: limits.clone(),
+        outages_ns: std::iter::once(0..seconds * SECOND).collect(),
+        is_stuck: has("stuck"),
+        afterward: requests(late, slow),
+        whole_run: (has("trace") || has("endless"))
+            .then(|| requests(errors, number("all_slow=").unwrap_or(0))),
+        ..IncidentResult::default()
+    };
+    let mut run = RunMetrics::from_values([
+        (MetricId::Errors, errors as f64),
+        (MetricId::ErrorRate, errors as f64 / 1e3),
+        (MetricId::WaitedShare, 1.0),
+    ]);
+    run.incident = number("down=").map(incident).map(Arc::new);
+    run.service_times = has("short").then_some(1.0);
+    if has("growing") {
+        let lengths: Vec<u64> = (0..10).map(|tenth| 100 * tenth).collect();
+        let growth = serde_json::json!({
+            "tenth": 1, "present": lengths, "waiting": lengths, "longest": lengths, "arrived": 1, "received": 1
+        });
+        run.growth = serde_json::from_value(growth).expect("the growth of queues");
+    }
+    run
+}
+
+/// Returns a point whose runs are separated by commas. See [`run`].
+fn point(slo: &str, runs: &str) -> Point {
+    let study = Arc::new(study(slo));
+    let to_run = |(replication, words)| Run {
+        replication,
+        outcome: Ok(run(&study, words)),
+        details: None,
+    };
+    Point {
+        runs: (0..).zip(runs.split(", ")).map(to_run).collect(),
+        ..Point::new(Arc::clone(&study), 0, "random".to_owned())
+    }
+}
+
+#[test]
+fn each_rule_of_the_verdict_can_decide() {
+    use SloVerdict::{Met, Missed, Unclear};
+    let nine = "down=1, down=1, down=1, down=1, down=1, down=1, down=1, down=1, down=99";
+    // The last column names the limits that have the result of the verdict, unless that is `met`.
+    #[rustfmt::skip]
+    let rows = [
+        ("a downtime at its limit", "", "down=10", Met, ""),
+        ("a downtime beyond it", "", "down=11", Missed, "downtime_s<=10"),
+        ("a range across it", "", "down=9, down=9, down=11", Unclear, "downtime_s<=10"),
+        ("one outlier of nine", "", nine, Met, ""),
+        ("a stated downtime", "downtime_s<=5", "down=6", Missed, "downtime_s<=5"),
+        ("no limit on it", "downtime_s=off", "down=99", Met, ""),
+        ("errors afterward at the limit", "", "down=1 late=10 errors=900", Met, ""),
+        ("errors afterward beyond it", "", "down=1 late=11", Missed, "error_rate<=0.01"),
+        ("slow requests afterward", "", "down=1 slow=11", Missed, "baseline"),
+        ("no baseline", "", "down=1 slow=900 early", Met, ""),
+        ("a baseline in one run", "", "down=1 slow=11, down=1 early", Missed, "baseline"),
+        ("an interval that reaches over", "", "down=1 late=1, down=1 late=9", Unclear, "error_rate<=0.01"),
+        ("an interval that reaches under", "downtime_s=off", "down=1 late=11, down=1 late=19", Unclear, "error_rate<=0.01"),
+        ("half recover", "", "down=1 late=11, down=1 late=10", Unclear, "error_rate<=0.01 downtime_s<=10"),
+        ("most recover", "", "down=1 late=11, down=1, down=1", Unclear, "error_rate<=0.01"),
+        ("a lower bound beyond the limit", "", "down=11 endless", Missed, "downtime_s<=10"),
+        ("an endless fault", "", "down=1 endless", Unclear, "downtime_s<=10"),
+        ("a harmless endless fault", "", "down=0 endless", Met, ""),
+        ("a trace recovers", "", "down=1 trace errors=10", Met, ""),
+        ("the errors of a whole trace", "", "down=1 trace errors=11", Missed, "error_rate<=0.01"),
+        ("the latency of a whole trace", "", "down=1 trace all_slow=11", Missed, "baseline"),
+        ("stuck clients", "latency_ms_p99=off downtime_s=off", "down=1 stuck", Missed, "error_rate<=0.01"),
+        ("stuck clients do not recover", "error_rate=off latency_ms_p99=off", "down=1 stuck", Unclear, "downtime_s<=10"),
+        ("growing queues", "", "down=0 growing", Missed, "queues"),
+        ("growing queues without a fault", "", "growing", Missed, "queues"),
+        ("growing queues in a trace", "", "down=0 trace growing", Missed, "queues"),
+        ("a short run", "", "short", Unclear, "queues"),
+        ("a short run that misses", "", "short errors=11", Missed, "error_rate<=0.01"),
+        ("no fault, at the limit", "downtime_s<=1", "errors=10", Met, ""),
+        ("no fault, beyond it", "downtime_s<=1", "errors=11", Missed, "error_rate<=0.01"),
+        ("no fault, across it", "", "errors=1, errors=9", Unclear, "error_rate<=0.01"),
+        ("a count", "errors<=500", "down=1 errors=501", Missed, "errors<=500"),
+        ("a count that still grows", "errors<=500", "down=1 errors=9 late=9", Unclear, "errors<=500"),
+        ("a bound from below", "errors>=5", "errors=4", Missed, "errors>=5"),
+        ("an unknown metric", "utilization<=0.5", "errors=0", Unclear, "utilization<=0.5"),
+    ];
+    for (rule, slo, runs, verdict, deciding) in rows {
+        let result = point(slo, runs).judge();
+        let checks = result.checks.iter();
+        let worst = checks.filter(|(_, it)| *it == verdict && verdict != Met);
+        let names: Vec<String> = worst.map(|(limit, _)| name(limit)).collect();
+        assert_eq!(
+            (result.verdict, &*names.join(" ")),
+            (verdict, deciding),
+            "{rule}"
+        );
+    }
+}
+
+#[test]
+fn the_result_lists_only_the_limits_that_were_applied() {
+    for (runs, expected, lacks_baseline) in [
+        ("errors=0", "error_rate<=0.01 queues", false),
+        (
+            "down=1",
+            "error_rate<=0.01 baseline downtime_s<=10 queues",
+            false,
+        ),
+        (
+            "down=1 early",
+            "error_rate<=0.01 downtime_s<=10 queues",
+            true,
+        ),
+        (
+            "down=1, down=1 early",
+            "error_rate<=0.01 baseline downtime_s<=10 queues",
+            true,
+        ),
+    ] {
+        let result = point("", runs).judge();
+        let names: Vec<String> = result.checks.iter().map(|(it, _)| name(it)).collect();
+        assert_eq!(
+            (&*names.join(" "), result.lacks_baseline),
+            (expected, lacks_baseline)
+        );
+    }
+}
+
+#[test]
+fn growing_queues_make_the_downtime_a_lower_bound() {
+    let downtime = point("", "down=3 growing").downtime().expect("an incident");
+    assert_eq!(
+        (downtime.interval_s, downtime.recovered_runs),
+        ([3.0, f64::INFINITY], 0)
+    );
+}
