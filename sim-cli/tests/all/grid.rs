@@ -158,6 +158,18 @@ fn an_axis_without_effect_is_reported() {
 }
 
 #[test]
+fn a_policy_without_slow_start_is_reported() {
+    let sandbox = sandbox();
+    for (policy, has_warning) in [("pick_first", true), ("lowest_latency", false)] {
+        let text = sandbox.stdout(&format!(
+            "run small.toml --policy {policy} --set discovery.slow_start.window=1s"
+        ));
+        let warning = "`discovery.slow_start.window` has no effect";
+        assert_eq!(text.contains(warning), has_warning, "{text}");
+    }
+}
+
+#[test]
 fn off_is_the_same_as_no_table() {
     let parse = |pairs: &[(&str, &str)]| {
         let pairs: Vec<_> = pairs

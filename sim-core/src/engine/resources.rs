@@ -8,6 +8,7 @@
 //! | [`Links`]        | active network partitions                       | `node_faults`          |
 //! | [`NodeStatuses`] | which nodes are up                              | `node_faults`          |
 //! | [`Subscriptions`]| the receivers of heartbeats                     | `gossip`, `node_faults`|
+//! | [`HeartbeatRequests`] | the nodes that ask servers for a heartbeat | `node_faults`          |
 //! | [`Registry`]     | the state of a central registry                 | `registry`             |
 //! | [`ActualState`]  | which servers are up, to measure detection time | `health`               |
 //! | [`ServerFaults`] | the next planned server change                  | `server_faults`        |
@@ -31,7 +32,7 @@ pub use crate::node::partitions::Links;
 pub use crate::node::registry::Registry;
 pub use crate::node::sessions::LastServers;
 pub use crate::node::statuses::NodeStatuses;
-pub use crate::node::subscriptions::Subscriptions;
+pub use crate::node::subscriptions::{HeartbeatRequests, Subscriptions};
 pub use crate::node::trace_feed::TraceFeed;
 use crate::policy::view::Freshness;
 use crate::server::ServerSnapshot;

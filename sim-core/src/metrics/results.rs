@@ -215,8 +215,8 @@ impl MetricIndex {
     }
 
     /// Estimates the metric with its 95% confidence interval. A percentile is that of all `runs`
-    /// together, the downtime is their median, and any other metric is their mean.
-    /// Returns `None` if no run has a value.
+    /// together, and so is a maximum, which has no interval. The downtime is their median,
+    /// and any other metric is their mean. Returns `None` if no run has a value.
     pub fn estimate<'r>(self, runs: impl Iterator<Item = &'r RunMetrics>) -> Option<Interval> {
         let runs: Vec<&RunMetrics> = runs.map(|run| run.scope(self.scope)).collect();
         if let Some((distribution, rank)) = self.metric.percentile()
@@ -236,12 +236,17 @@ impl MetricIndex {
             .iter()
             .filter_map(|run| run.value(self.metric))
             .collect();
+        let estimate = if self.metric.is_maximum() {
+            maximum(&values)?
+        } else {
+            mean_interval(&values, CONFIDENCE)?
+        };
         Some(Interval {
             is_lower_bound: match self.metric {
                 MetricId::Errors => errors_go_on(&runs),
                 metric => runs.iter().any(|run| run.is_censored(metric)),
             },
-            ..mean_interval(&values, CONFIDENCE)?
+            ..estimate
         })
     }
 
@@ -274,8 +279,17 @@ impl MetricIndex {
         let (values, baselines): (Vec<f64>, Vec<f64>) = pairs
             .filter_map(|(a, b)| a.value(self.metric).zip(b.value(self.metric)))
             .unzip();
+        if self.metric.is_maximum() {
+            let [value, baseline] = [maximum(&values)?, maximum(&baselines)?];
+            return paired_difference(&[value.mean], &[baseline.mean], CONFIDENCE);
+        }
         paired_difference(&values, &baselines, CONFIDENCE)
     }
+}
+
+/// Returns the highest of `values`. It is a single value, so it has no interval.
+fn maximum(values: &[f64]) -> Option<Interval> {
+    mean_interval(&[values.iter().copied().reduce(f64::max)?], CONFIDENCE)
 }
 
 /// Estimates the latency of all `runs` together at each of `quantiles`, which must be in `(0, 1]`.

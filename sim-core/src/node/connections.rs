@@ -12,6 +12,7 @@
 
 use std::ops::Range;
 
+use super::connecting::PendingConnections;
 use super::health::detection::ControlStep;
 use crate::config::ConnectionsConfig;
 use crate::config::params::RunParams;
@@ -38,6 +39,8 @@ pub(crate) struct Connections {
     reconnects: usize,
     /// The connections whose clients have not reconnected since the last `reconnect` fault.
     disconnected: Range<u32>,
+    /// The connections that wait for their timeout on a silent link.
+    pub(crate) pending: PendingConnections,
 }
 
 /// A persistent connection.
@@ -94,6 +97,7 @@ impl Connections {
             idle: vec![0; pools as usize],
             reconnects: 0,
             disconnected: 0..0,
+            pending: PendingConnections::default(),
         }
     }
 
@@ -250,6 +254,7 @@ impl Connections {
     pub(crate) fn reset(&mut self) {
         self.persistent.fill(CLOSED);
         self.idle.fill(0);
+        self.pending = PendingConnections::default();
     }
 }
 

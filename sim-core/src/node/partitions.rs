@@ -1,8 +1,9 @@
 //! Network partitions: which links between nodes and servers are blocked.
 //!
 //! A message of any kind is lost if its link is blocked at the time when it would arrive. The
-//! sender is not notified. An affected attempt ends only when it times out, just as real
-//! connections across a partition time out instead of being reset.
+//! sender is not notified. To a node that connects, the server is like an unreachable host (see
+//! [`super::connecting`]). An attempt whose response is dropped waits for its timeout. Without one,
+//! it is lost when the partition ends.
 //!
 //! Partitions begin and end in control steps, so the links never change within a tick.
 

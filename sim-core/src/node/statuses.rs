@@ -19,9 +19,9 @@ use crate::util::time::Nanos;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeStatus {
     Up,
-    /// The node finishes its requests in flight and accepts no new ones.
+    /// The node finishes its requests in flight and accepts no new ones. It is then `Down`.
     Leaving,
-    /// The node has crashed or has not started yet.
+    /// The node has crashed, has left or has not started yet.
     Down,
 }
 
@@ -161,6 +161,32 @@ impl NodeStatuses {
             on_change(node, planned.change, entry.incarnation);
         }
         true
+    }
+
+    /// Stops each node that is leaving and for which `try_stop` returns true. A node that is paused
+    /// may not have told its peers yet, so it is not asked.
+    pub(crate) fn stop_leaving_nodes(
+        &mut self,
+        params: &RunParams,
+        quantum: u64,
+        mut try_stop: impl FnMut(u32) -> bool,
+    ) {
+        let previous_ns = quantum.saturating_sub(1) * params.ticks.quantum_ns;
+        for &node in &self.unavailable {
+            let status = &mut self.entries[node as usize].status;
+            if *status == NodeStatus::Leaving
+                && params.plan.node_resumes_ns(node, previous_ns).is_none()
+                && try_stop(node)
+            {
+                *status = NodeStatus::Down;
+            }
+        }
+    }
+
+    /// Returns whether any node is still finishing its requests before it leaves.
+    pub(crate) fn has_leaving_nodes(&self) -> bool {
+        let is_leaving = |&node: &u32| self.entries[node as usize].status == NodeStatus::Leaving;
+        self.unavailable.iter().any(is_leaving)
     }
 
     /// Removes the nodes that accept requests again at `start_ns` from [`Self::unavailable`].

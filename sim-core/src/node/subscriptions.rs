@@ -2,6 +2,8 @@
 //!
 //! A change of these lists is assumed to reach the servers immediately.
 
+use std::collections::BTreeSet;
+
 use bevy_ecs::prelude::Resource;
 
 use super::cluster::ClusterView;
@@ -10,6 +12,11 @@ use crate::config::Fanout;
 use crate::config::params::RunParams;
 use crate::policy::view::View;
 use crate::util::ids::ServerId;
+
+/// The unanswered requests for a heartbeat, as `(server, node)`. A node asks its servers when it starts
+/// or gains them, if they [send their heartbeats directly](crate::config::HeartbeatConfig::is_direct).
+#[derive(Resource, Clone, Debug, Default)]
+pub struct HeartbeatRequests(pub(crate) BTreeSet<(u32, u32)>);
 
 /// The sorted lists of nodes from which servers take the receivers of their heartbeats.
 #[derive(Resource, Clone, Debug, PartialEq, Eq)]

@@ -66,6 +66,18 @@ pub enum SelectionCost {
     Linear,
 }
 
+/// How a policy treats a server in slow start (`discovery.slow_start`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlowStartRule {
+    /// The load balancer makes the server unavailable to the policy while it has had its weighted
+    /// share of the requests. The policy needs no code for that.
+    Capped,
+    /// The policy multiplies the server's weight by [`Candidates::slow_start_factor`].
+    ScalesWeights,
+    /// The policy cannot give a server a smaller share. A scenario with slow start gets a warning.
+    Ignored,
+}
+
 /// The settings of a policy, and the factory for its instances.
 ///
 /// Declare the type with `settings!`, which reads it from `[policy.NAME]` in a scenario. Only
@@ -96,11 +108,9 @@ pub trait Parameters: Settings + Debug + Send + Sync {
         true
     }
 
-    /// Returns whether the policy implements slow start itself, by scaling weights with
-    /// [`Candidates::slow_start_factor`]. If not, the load balancer discards a fraction of the
-    /// selections of a server in slow start.
-    fn handles_slow_start(&self) -> bool {
-        false
+    /// Returns how the policy treats a server in slow start.
+    fn slow_start(&self) -> SlowStartRule {
+        SlowStartRule::Capped
     }
 
     /// Creates the policy instance for load balancer `node`, at the start of a run and after each

@@ -30,7 +30,7 @@ pub(crate) enum Event {
     },
     /// The response to an attempt reaches its node.
     Response { attempt: Attempt, status: Status },
-    /// A node resumes, and reads a response that arrived while it was paused.
+    /// An attempt ends at its node: after a pause, at its connect timeout, or when its link recovers.
     HeldResponse { attempt: Attempt, status: Status },
     /// A request reaches its deadline.
     RequestTimeout { node: u32, request: u32 },

@@ -19,7 +19,7 @@ mod requests;
 mod server;
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::events::{Event, Events};
 use self::node::Node;
@@ -30,8 +30,7 @@ use crate::config::fault_schedule::NodeChange;
 use crate::config::params::RunParams;
 use crate::engine::collect;
 use crate::engine::recorders::{NodeSample, Recorders};
-use crate::messages::Heartbeat;
-use crate::messages::REGISTRY_ID;
+use crate::messages::{Heartbeat, REGISTRY_ID, Status};
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{RequestOutcome, RunResult};
 use crate::node::actual_state::ActualState;
@@ -260,6 +259,14 @@ impl Reference<'_> {
             links,
             quantum,
         };
+        statuses.stop_leaving_nodes(params, quantum, |id| {
+            let node = &mut nodes[id as usize];
+            let is_idle = node.requests.is_empty() && node.waiting.is_empty();
+            if is_idle {
+                node.stop(&step);
+            }
+            is_idle
+        });
         while statuses.apply_next_change(params, quantum, |id, change, _| {
             let node = &mut nodes[id as usize];
             match change {
@@ -278,24 +285,29 @@ impl Reference<'_> {
         }) {}
     }
 
-    /// Lets each server send the heartbeat that is due, or respond to the polls that reach it.
+    /// Lets each server send the heartbeat that is due, and respond to the nodes that poll or start.
     fn send_heartbeats(&mut self, quantum: u64, at_ns: Nanos) {
         let (params, in_transit) = (self.params, &mut self.heartbeats);
         let polling = self
             .polls
             .as_mut()
             .map(|polls| params.take_polling_nodes(polls, quantum));
+        let starting: BTreeSet<u32> = params.plan.starting_nodes(quantum).collect();
         for server in &mut self.servers {
+            let id = server.id.0;
+            let can_ask = |&node: &u32| {
+                self.statuses.is_running(node) && !self.links.is_blocked_to_server(node, id)
+            };
             let mut nodes = self.subscriptions.of(server.id).to_vec();
             let Some(polling) = &polling else {
                 server.push_heartbeat(quantum, at_ns, &nodes, in_transit);
+                let asking: Vec<u32> = starting.iter().copied().filter(can_ask).collect();
+                if params.heartbeat.is_direct() && !asking.is_empty() {
+                    server.send_heartbeat(quantum, at_ns, &asking, in_transit);
+                }
                 continue;
             };
-            nodes.retain(|&node| {
-                polling.contains(&node)
-                    && self.statuses.is_running(node)
-                    && !self.links.is_blocked_to_server(node, server.id.0)
-            });
+            nodes.retain(|node| polling.contains(node) && can_ask(node));
             server.waiting_polls.extend(nodes);
             if !server.waiting_polls.is_empty() && server.resumes_ns <= at_ns {
                 let nodes = Vec::from_iter(std::mem::take(&mut server.waiting_polls));
@@ -478,9 +490,10 @@ impl Reference<'_> {
                 events.add(at_ns, event);
             }
             Event::HeldResponse { attempt, status } => {
-                let node = &nodes[attempt.node as usize];
-                if node.awaited(attempt.request, attempt.number).is_some() {
-                    self.handle(Event::Response { attempt, status });
+                let node = &mut nodes[attempt.node as usize];
+                if let Some(sent) = node.awaited(attempt.request, attempt.number) {
+                    node.respond(attempt.request, &sent, (status, None), events);
+                    node.serve_waiting(events);
                 }
             }
             Event::Completion { server, admission } => {
@@ -488,7 +501,8 @@ impl Reference<'_> {
             }
             Event::NewQuota { server } => servers[server as usize].start_slices(events),
             Event::Attempt { server, attempt }
-                if links.is_blocked_to_server(attempt.node, server) =>
+                if links.is_blocked_to_server(attempt.node, server)
+                    || links.is_blocked_to_node(server, attempt.node) =>
             {
                 self.cut_off += 1;
             }
@@ -526,16 +540,18 @@ impl Reference<'_> {
                 };
                 if links.is_blocked_to_node(sent.server.0, attempt.node) {
                     node.counters.responses_cut += 1;
+                    if !self.params.workload.attempts.has_timeout() {
+                        let plan = &self.params.plan;
+                        let at_ns = plan.link_recovers_ns(node.id, sent.server.0, events.now_ns);
+                        let status = Status::Lost;
+                        events.add(at_ns, Event::HeldResponse { attempt, status });
+                    }
                     return;
                 }
                 if let Some(at_ns) = resumes_ns(attempt.node) {
                     if let Some(report) = attempt.report {
                         node.merge_report(&report, events.now_ns);
                     }
-                    let attempt = Attempt {
-                        report: None,
-                        ..attempt
-                    };
                     return events.add(at_ns, Event::HeldResponse { attempt, status });
                 }
                 node.respond(attempt.request, &sent, (status, attempt.report), events);

@@ -12,6 +12,7 @@ use crate::messages::work::Work;
 use crate::model::failure::FailureKind;
 use crate::model::origin::Origin;
 use crate::model::result::RequestOutcome;
+use crate::node::connecting::Dial;
 use crate::node::health::Blame;
 use crate::node::sessions::SessionVisit;
 use crate::node::traffic::Arrival;
@@ -124,7 +125,6 @@ impl Node<'_> {
     fn dispatch(&mut self, request_id: u32, server: ServerId, is_hedge: bool, events: &mut Events) {
         let (node, number, at_ns) = (self.id, self.attempts, events.now_ns);
         let params = self.params;
-        let retry_config = &params.workload.attempts.retries;
         self.attempts += 1;
         self.counters.dispatched += 1;
         self.counters.cross_zone += u64::from(params.crosses_zones(node, server.0));
@@ -135,7 +135,12 @@ impl Node<'_> {
         let needs_handshake =
             self.connections
                 .connect(params, connection, server, at_ns, &mut self.counters);
-        let Request { origin, work, .. } = *self.request(request_id);
+        let Request {
+            origin,
+            work,
+            arrived_ns,
+            ..
+        } = *self.request(request_id);
         if let (false, Some(sessions)) = (is_hedge, &mut self.sessions) {
             let session = origin.session();
             sessions.on_send(
@@ -166,14 +171,27 @@ impl Node<'_> {
             ..Attempt::default()
         };
         let delay_ns = params.to_server_ns(node, server.0, &mut self.streams.network);
+        let deadline_ns = params.workload.attempts.deadline_ns();
+        let dial = Dial {
+            node,
+            server,
+            sent_ns: at_ns,
+            arrival_ns: at_ns + delay_ns,
+            deadline_ns: deadline_ns.map_or(Nanos::MAX, |ns| arrived_ns.saturating_add(ns)),
+        };
+        let connect = self.connections.pending.connect(params, &dial);
         events.add_after(
-            params.connect_delay_ns(server, events.now_ns).unwrap_or(0) + delay_ns,
+            connect.delay_ns + delay_ns,
             Event::Attempt {
                 server: server.0,
                 attempt,
             },
         );
-        if let Some(timeout_ns) = retry_config.attempt_timeout_ns {
+        if let Some(after_ns) = connect.refused_after_ns {
+            let status = Status::Refused;
+            events.add_after(after_ns, Event::HeldResponse { attempt, status });
+        }
+        if let Some(timeout_ns) = connect.timeout_after_ns {
             events.add_after(
                 timeout_ns,
                 Event::AttemptTimeout {
@@ -386,25 +404,20 @@ impl Node<'_> {
         let server = match self.params.workload.attempts.retries.avoid {
             _ if connected.is_some() => connected,
             Avoid::Nothing => self.choose(at_ns, key, origin, None),
-            Avoid::Last => self.choose(
-                at_ns,
-                key,
-                origin,
-                Some(last_server).filter(|_| self.params.servers > 1),
-            ),
+            Avoid::Last => self.choose(at_ns, key, origin, Some(last_server)),
             Avoid::Tried => self.choose_untried(request_id, at_ns),
             Avoid::Others => Some(last_server),
             Avoid::Redraw(draws) => {
                 let tried: Vec<ServerId> = request.sent.iter().map(|sent| sent.server).collect();
-                let mut chosen = self.choose(at_ns, key, origin, None);
+                let mut chosen = self.propose(at_ns, key, origin, None);
                 let mut key = key;
                 for _ in 0..draws {
                     if chosen.is_some_and(|server| tried.contains(&server)) {
                         key = crate::util::rng::mix(!key);
-                        chosen = self.choose(at_ns, key, origin, None);
+                        chosen = self.propose(at_ns, key, origin, None).or(chosen);
                     }
                 }
-                chosen
+                chosen.or_else(|| self.choose_fallback(at_ns, Some(last_server)))
             }
         };
         let Some(server) = server else {
@@ -469,13 +482,9 @@ impl Node<'_> {
         }
     }
 
-    /// Times out an attempt, unless it has ended or is still waiting for its connection.
+    /// Times out an attempt, unless it has ended.
     pub(crate) fn time_out_attempt(&mut self, request_id: u32, number: u32, events: &mut Events) {
-        if let Some(sent) = self.awaited(request_id, number)
-            && !self
-                .params
-                .is_connecting(sent.server, sent.at_ns, events.now_ns)
-        {
+        if let Some(sent) = self.awaited(request_id, number) {
             self.abandon(request_id, &sent, Some(Status::TimedOut), true, events);
             self.counters.extra_attempts.attempts_timed_out += 1;
             self.fail(request_id, &sent, FailureKind::TimedOut, events);
@@ -536,7 +545,7 @@ impl Node<'_> {
         lost_to_hedge: bool,
         at_ns: Nanos,
     ) {
-        let (params, servers) = (self.params, self.view.known_count());
+        let (params, servers) = (self.params, self.view.member_count());
         let request = self.request(request_id);
         let has_next_try = status
             .and_then(FailureKind::from_status)

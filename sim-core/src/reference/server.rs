@@ -13,7 +13,6 @@ use crate::messages::load_signal::ResponseReport;
 use crate::messages::work::Work;
 use crate::messages::{Heartbeat, Lifecycle, Status};
 use crate::model::result::ServerResult;
-use crate::server::connect_timeouts::PendingConnections;
 use crate::server::heartbeat_faults::{self, HeartbeatFaults};
 use crate::server::response_reports::ResponseReporter;
 use crate::server::{
@@ -80,7 +79,8 @@ pub(crate) struct Server<'a> {
     is_absent: bool,
     /// How the server crashed, or `None` if it is running.
     crash_mode: Option<CrashMode>,
-    pending_connections: PendingConnections,
+    /// The attempts that a hang has swallowed.
+    unanswered: Vec<Attempt>,
     lifecycle: Lifecycle,
     slots: u32,
     slowdown: Option<Slowdown>,
@@ -130,7 +130,7 @@ impl<'a> Server<'a> {
             arrived_total: 0,
             is_absent: id.0 >= params.initial_servers,
             crash_mode: None,
-            pending_connections: PendingConnections::default(),
+            unanswered: Vec::new(),
             lifecycle: Lifecycle::Serving,
             slots: group.concurrency,
             slowdown: None,
@@ -172,21 +172,10 @@ impl<'a> Server<'a> {
         attempt.arrived_ns = at_ns;
         if self.crash_mode.is_some() || self.is_absent {
             self.result.arrived_dead += 1;
-            // A server that hangs never responds.
-            let mut hangs = matches!(
-                self.crash_mode,
-                Some(CrashMode::Hang | CrashMode::Unreachable)
-            );
-            let mode = self.crash_mode.unwrap_or_default();
-            if let Some(wait_ns) =
-                self.pending_connections
-                    .wait_ns(params, mode, attempt.node, at_ns)
-            {
-                attempt.response_delay_ns = wait_ns.max(attempt.response_delay_ns);
-                hangs = false;
-            }
-            if !hangs {
-                events.respond(attempt, Status::Refused);
+            match self.crash_mode {
+                Some(CrashMode::Hang) => self.unanswered.push(attempt),
+                Some(CrashMode::Unreachable) => {}
+                Some(CrashMode::Exit) | None => events.respond(attempt, Status::Refused),
             }
         } else if let Some(class) = params
             .bad_response(attempt.work)
@@ -222,16 +211,6 @@ impl<'a> Server<'a> {
         let is_accepted = self.crash_mode == Some(CrashMode::Hang) && !self.is_absent;
         if is_accepted && checks.is_some_and(HealthChecks::are_connect_only) {
             return self.respond_to_check(check, Status::Ok, events);
-        }
-        if self.crash_mode == Some(CrashMode::Unreachable)
-            && let Some(timeout_ns) = self.params.check_connect_timeout_ns()
-        {
-            let response = Event::CheckResponse {
-                server: self.id.0,
-                check,
-                status: Status::Refused,
-            };
-            return events.add_after(timeout_ns + check.response_delay_ns, response);
         }
         let status = if self.crash_mode.is_some() || self.is_absent {
             Status::Refused
@@ -472,13 +451,24 @@ impl<'a> Server<'a> {
                 }
                 self.cores.charged_ns = 0;
                 lost.extend(self.waiting.drain(..));
-                for attempt in lost.into_iter().filter(|_| !silent) {
-                    events.respond(attempt, Status::Lost);
+                if silent {
+                    self.unanswered.extend(lost);
+                } else {
+                    for attempt in lost {
+                        events.respond(attempt, Status::Lost);
+                    }
                 }
                 for (_, check) in std::mem::take(&mut self.checks) {
                     if !silent {
                         self.respond_to_check(check, Status::Lost, events);
                     }
+                }
+            }
+        }
+        if self.crash_mode.is_none_or(|mode| mode == CrashMode::Exit) {
+            for attempt in self.unanswered.drain(..) {
+                if !self.params.workload.attempts.has_timeout() {
+                    events.respond(attempt, Status::Lost);
                 }
             }
         }

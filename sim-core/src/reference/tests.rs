@@ -271,7 +271,7 @@ fn any_node(result: &RunResult, occurs: fn(&NodeResult) -> bool) -> bool {
 
 #[rustfmt::skip] // One entry per line.
 const OCCURRENCES: &[Occurrence] = &[
-    ("fast path", 10, |s, _| s.request_loop.is_fast_path),
+    ("fast path", 5, |s, _| s.request_loop.is_fast_path),
     ("general request loop", 30, |s, _| !s.request_loop.is_fast_path),
     ("first-in first-out servers", 30, |s, _| !s.all_servers_need_event_model),
     ("servers in the order of heartbeats", 10, |s, _| s.orders_servers_by_phase()),

@@ -1,6 +1,6 @@
 //! Heartbeat faults: lost, delayed, false and inconsistent heartbeats.
 //!
-//! Each server has one random stream for these faults. It is used once per heartbeat, and then once
+//! Each server has one random stream for these faults. It is used for each heartbeat, and then once
 //! per recipient in the order of sending.
 
 use std::collections::BTreeMap;
@@ -57,8 +57,6 @@ pub(crate) struct HeartbeatFaults {
     faults: ActiveFaults,
     /// The last version that was sent backward, or the version that conflicting heartbeats repeat.
     version: Option<u32>,
-    /// Number of impossible heartbeats sent. They cycle through four kinds of impossible values.
-    impossible_count: u32,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -79,7 +77,6 @@ impl HeartbeatFaults {
             stream,
             faults: ActiveFaults::default(),
             version: None,
-            impossible_count: 0,
         }
     }
 
@@ -115,7 +112,8 @@ impl HeartbeatFaults {
     fn make_inconsistent(&mut self, kind: Inconsistency, sent: &mut Heartbeat) {
         match kind {
             Inconsistency::Impossible => {
-                match self.impossible_count % 4 {
+                // A cycle could give the same flaw to one node each time, if the nodes poll in turns.
+                match self.stream.random_range(0..4_u32) {
                     0 => sent.capacity = 0,
                     1 => {
                         sent.active = sent.capacity.saturating_add(1);
@@ -124,7 +122,6 @@ impl HeartbeatFaults {
                     2 => sent.latency_ns = -1.0 - sent.latency_ns,
                     _ => sent.latency_ns = f32::NAN,
                 }
-                self.impossible_count = self.impossible_count.wrapping_add(1);
             }
             Inconsistency::Backwards => {
                 let version = self

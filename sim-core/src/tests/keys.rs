@@ -24,9 +24,10 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Asserts that every key occurs in one of `scenarios`, in `behavior.toml` or in [`EXCEPTIONS`].
+/// Asserts that every key occurs in one of `scenarios`, in `behavior.toml`, in `arithmetic.toml` or
+/// in [`EXCEPTIONS`].
 pub(crate) fn check_keys(scenarios: &[String]) {
-    let mut used = BTreeSet::new();
+    let mut used = super::arithmetic::checked_paths();
     for scenario in scenarios {
         collect_paths(
             &mut used,
@@ -77,7 +78,7 @@ pub(crate) fn check_keys(scenarios: &[String]) {
 }
 
 /// Adds the path of every value to `paths`, with array indices written as `N` as in [`MODEL_KEYS`].
-fn collect_paths(paths: &mut BTreeSet<String>, path: String, value: &Value) {
+pub(super) fn collect_paths(paths: &mut BTreeSet<String>, path: String, value: &Value) {
     match value {
         Value::Table(table) if !table.is_empty() => {
             for (key, value) in table {

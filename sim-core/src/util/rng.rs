@@ -41,8 +41,6 @@ pub enum Purpose {
     HeartbeatFault = 23,
     /// Timing of health checks.
     HealthChecks = 40,
-    /// Admission of requests to a server in slow start.
-    SlowStart = 41,
     /// Durations of outlier ejections.
     Ejection = 42,
     /// Network delays of a server's load signals.

@@ -74,7 +74,7 @@ impl TimeGrid {
 
     /// Rounds the time `at` up to the start of a quantum.
     pub(crate) const fn round_up(&self, at: Nanos) -> Nanos {
-        self.quantum_from(at) * self.quantum_ns
+        self.quantum_from(at).saturating_mul(self.quantum_ns)
     }
 }
 

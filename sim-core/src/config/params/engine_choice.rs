@@ -113,9 +113,8 @@ impl Scenario {
             || matches!(health.on_no_server, OnNoServer::Queue { .. })
             || self.has_load_signals(policy)
             || self.has_faults(FaultKind::sends_requests)
-            || self.has_faults(|kind| matches!(kind, FaultKind::Partition { .. }))
             || self.has_faults(FaultKind::pauses_nodes)
-            || self.awaits_unreachable_hosts()
+            || self.has_silent_links()
     }
 
     /// Returns whether servers send load signals under `policy`, alone or attached to responses.
@@ -123,16 +122,15 @@ impl Scenario {
         self.heartbeat.piggyback || policy.requirements().uses_load_signals()
     }
 
-    /// Returns whether a host can become unreachable while load balancers have a `connect_timeout`.
-    pub(super) fn awaits_unreachable_hosts(&self) -> bool {
-        let is_unreachable = |kind: &FaultKind| match kind {
+    /// Returns whether a partition or an unreachable host can keep a load balancer from a server.
+    pub(super) fn has_silent_links(&self) -> bool {
+        self.has_faults(|kind| match kind {
             FaultKind::Crash { mode, .. } | FaultKind::Flap { mode, .. } => {
                 *mode == CrashMode::Unreachable
             }
+            FaultKind::Partition { .. } => true,
             _ => false,
-        };
-        let retries = &self.workload.attempts.retries;
-        retries.connect_timeout_ns.is_some() && self.has_faults(is_unreachable)
+        })
     }
 
     /// Returns whether any server needs the event-driven model for `policy`. That model simulates

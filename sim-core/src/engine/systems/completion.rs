@@ -65,7 +65,9 @@ fn fill_inbox(
     }
     if !links.all_connected() {
         inbox.retain(|message| {
-            let is_blocked = links.is_blocked_to_server(message.node, message.server);
+            // An attempt needs a connection, and therefore both directions.
+            let is_blocked = links.is_blocked_to_server(message.node, message.server)
+                || message.is_attempt() && links.is_blocked_to_node(message.server, message.node);
             *lost_to_partition += u64::from(is_blocked && message.is_attempt());
             !is_blocked
         });

@@ -180,6 +180,20 @@ impl MetricId {
         Some((distribution, Percentile { ppm }))
     }
 
+    /// Returns whether the metric is the highest of the values that a run observes over time.
+    pub(crate) const fn is_maximum(self) -> bool {
+        matches!(
+            self,
+            Self::LatencyMsMax
+                | Self::ViewDivergenceMax
+                | Self::ConvergenceMsMax
+                | Self::DetectionMsMax
+                | Self::DiscoveryMsMax
+                | Self::MembersKnownMsMax
+                | Self::FirstSuspicionMsMax
+        )
+    }
+
     /// Returns whether the value depends on the length of a run that has no steady state.
     pub fn needs_steady_state(self) -> bool {
         self.is_latency()

@@ -511,7 +511,15 @@ impl HealthChecker {
         let number = self.next_number;
         self.next_number = number.wrapping_add(1).max(FIRST_CHECK_NUMBER);
         let sent_ns = quantum * params.ticks.quantum_ns;
-        let deadline_ns = sent_ns + self.config.timeout_ns;
+        let arrival_ns = sent_ns + params.to_server_ns(self.node, server.0, &mut self.stream);
+        let mut timeout_ns = self.config.timeout_ns;
+        if self.config.limits_connect && params.plan.is_silent(self.node, server.0, arrival_ns) {
+            let connect_timeout_ns = params.workload.attempts.retries.connect_timeout_ns;
+            timeout_ns = timeout_ns
+                .min(self.config.interval_ns)
+                .min(connect_timeout_ns.unwrap_or(Nanos::MAX));
+        }
+        let deadline_ns = sent_ns + timeout_ns;
         let state = &mut self.servers[server.index()];
         (state.in_flight, state.deadline_ns) = (number, deadline_ns);
         let timer = CheckTimer {
@@ -523,7 +531,6 @@ impl HealthChecker {
             params.ticks.quantum_from(deadline_ns).max(quantum + 1),
             timer,
         );
-        let arrival_ns = sent_ns + params.to_server_ns(self.node, server.0, &mut self.stream);
         let delay_ns = params.to_node_ns(server.0, self.node, &mut self.stream);
         let check = Dispatch::new(
             0,

@@ -9,7 +9,7 @@ pub(super) const HEALTH_REASONS: BlockReasons = BlockReasons::CHECKS_FAILED
     .with(BlockReasons::EJECTED)
     .with(BlockReasons::REPORTED_DOWN);
 
-/// Compares the fraction of healthy servers in one node's view with `panic_threshold`.
+/// Compares the fraction of healthy members in one node's view with `panic_threshold`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PanicDetector {
     /// The first quantum in which missing heartbeats can start a panic, while there is none.
@@ -19,7 +19,7 @@ pub(super) struct PanicDetector {
 }
 
 impl PanicDetector {
-    /// Returns whether too few of the known servers are healthy. Counting missing heartbeats takes
+    /// Returns whether too few [members](View::is_member) are healthy. Counting missing heartbeats takes
     /// O(servers), so outside a panic it is done only about once per failure timeout.
     pub(super) fn is_below_threshold(&mut self, step: &ControlStep<'_>, view: &View) -> bool {
         let ControlStep {
@@ -30,8 +30,8 @@ impl PanicDetector {
             return false;
         }
         (self.due, self.reason_changes) = (None, view.reason_changes());
-        let known = view.known_count();
-        let required = libm::ceil(params.health.panic_threshold() * f64::from(known)) as u32;
+        let members = view.member_count();
+        let required = libm::ceil(params.health.panic_threshold() * f64::from(members)) as u32;
         if required == 0 {
             return false;
         }
@@ -40,7 +40,8 @@ impl PanicDetector {
         } else {
             HEALTH_REASONS.without(BlockReasons::REPORTED_DOWN)
         };
-        let Some(spare) = (known - required).checked_sub(view.count_blocked(counted)) else {
+        let Some(spare) = (members - required).checked_sub(view.count_blocked_members(counted))
+        else {
             return true;
         };
         if !params.silence_can_cause_panic || params.has_status_reports {

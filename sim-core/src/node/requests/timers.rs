@@ -12,7 +12,8 @@ use crate::util::time::Nanos;
 pub(crate) enum TimerKind {
     /// The whole request times out.
     Deadline,
-    /// The node resumes after a pause, and reads a response that arrived in the meantime.
+    /// An attempt ends with this status: the node reads its response after a pause, its connect
+    /// timeout expires, or the link that dropped its response recovers.
     Response(Status),
     /// One attempt times out.
     AttemptTimeout,

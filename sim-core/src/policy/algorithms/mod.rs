@@ -2,7 +2,7 @@
 
 pub(super) mod adaptive;
 pub(super) mod c3;
-pub(super) mod expression;
+pub(crate) mod expression;
 pub(super) mod join_idle_queue;
 pub(super) mod least_loaded;
 pub(super) mod lowest_latency;

@@ -1,8 +1,8 @@
 //! Selects a fallback server when no server is eligible (`on_no_server = "least_bad"`).
 //!
 //! Servers that are available but full are preferred, then all other known servers that are not
-//! draining or leaving. Within a group, the lowest estimated load relative to capacity wins, and
-//! ties are broken at random.
+//! draining or leaving. Within a group, the server that a retry avoids comes last. Otherwise the
+//! lowest estimated load relative to capacity wins, and ties are broken at random.
 
 use crate::policy::algorithms::two_choices::MinTracker;
 use crate::policy::prelude::*;
@@ -13,7 +13,8 @@ use crate::policy::view::blocklist::BlockReasons;
 /// none of the sample can be used.
 const SAMPLE_SIZE: usize = 64;
 
-/// Returns the fallback server, or `None` if every server is unknown, draining or leaving.
+/// Returns the fallback server, or `None` if every server is unknown, draining, leaving or
+/// [tried](BlockReasons::TRIED).
 pub(crate) fn choose(
     view: &View,
     candidates: &Candidates<'_>,
@@ -35,14 +36,16 @@ fn select_best(
     servers: impl Iterator<Item = u32>,
     stream: &mut SimRng,
 ) -> Option<ServerId> {
+    let forbidden = BlockReasons::UNUSABLE.with(BlockReasons::TRIED);
     let mut best = MinTracker::default();
     for server in servers {
         let is_available = candidates.is_available(server);
-        if is_available || !view.reasons(ServerId(server)).has(BlockReasons::UNUSABLE) {
+        if is_available || !view.reasons(ServerId(server)).has(forbidden) {
             let state = candidates.state(server);
             let load =
                 f64::from(candidates.load_from_state(state)) / f64::from(state.capacity.max(1));
-            best.offer((!is_available, load), server, Some(stream));
+            let is_avoided = candidates.excluded() == Some(server);
+            best.offer((!is_available, is_avoided, load), server, Some(stream));
         }
     }
     best.server()

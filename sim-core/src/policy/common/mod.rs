@@ -7,4 +7,5 @@ pub(super) mod lazy_min_heap;
 pub(super) mod members;
 pub(super) mod per_set;
 pub(super) mod ranking;
+pub(super) mod slow_start_cap;
 pub(super) mod weights;

@@ -63,8 +63,8 @@ impl Parameters for EdfWeightedRoundRobinConfig {
         self.weights.requirements()
     }
 
-    fn handles_slow_start(&self) -> bool {
-        true
+    fn slow_start(&self) -> SlowStartRule {
+        SlowStartRule::ScalesWeights
     }
 
     fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {

@@ -45,8 +45,8 @@ impl Parameters for LeastRequestConfig {
         }
     }
 
-    fn handles_slow_start(&self) -> bool {
-        true
+    fn slow_start(&self) -> SlowStartRule {
+        SlowStartRule::ScalesWeights
     }
 
     fn build(&self, context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> PolicyState {
@@ -118,7 +118,7 @@ impl LeastRequest {
         let schedule_until_ns = *self
             .schedule_until_ns
             .get_or_insert(at_ns + self.slow_start_ns);
-        let healthy = candidates.healthy_count();
+        let healthy = candidates.unblocked_count();
         let has_slow_starts = candidates.has_slow_starts();
         if std::mem::replace(&mut self.healthy, healthy) != healthy || has_slow_starts {
             self.uses_schedule = has_slow_starts || at_ns < schedule_until_ns;

@@ -31,6 +31,11 @@ impl Parameters for ModuloHashConfig {
         SelectionCost::Linear
     }
 
+    /// Any change of a server's share would move most keys. HAProxy ignores `slowstart` here too.
+    fn slow_start(&self) -> SlowStartRule {
+        SlowStartRule::Ignored
+    }
+
     fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(ModuloHash {
             weights: Arc::clone(&context.weights),

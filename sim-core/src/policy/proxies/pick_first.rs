@@ -18,6 +18,11 @@ settings! {
 }
 
 impl Parameters for PickFirstConfig {
+    /// A server gets all requests of a load balancer or none.
+    fn slow_start(&self) -> SlowStartRule {
+        SlowStartRule::Ignored
+    }
+
     fn build(&self, _: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(PickFirst {
             shuffle: self.shuffle,

@@ -43,8 +43,8 @@ impl Parameters for RingRandomConfig {
         }
     }
 
-    fn handles_slow_start(&self) -> bool {
-        true
+    fn slow_start(&self) -> SlowStartRule {
+        SlowStartRule::ScalesWeights
     }
 
     fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {

@@ -33,7 +33,8 @@ impl BalancerStep<'_, dyn Policy> {
     }
 
     /// Returns the server that holds the session of the request, or else the choice of the policy.
-    pub(super) fn choose(
+    #[inline(always)]
+    pub(super) fn propose(
         &mut self,
         at_ns: Nanos,
         request: &ClientRequest,

@@ -78,7 +78,7 @@ impl BalancerStep<'_, dyn Policy> {
         let attempts = &self.in_flight.attempts;
         let rules = &self.params.workload.attempts.retries;
         self.is_retryable(slot, kind)
-            && attempts.history(slot).retries + 1 < self.view.known_count()
+            && attempts.history(slot).retries + 1 < self.view.member_count()
             && rules.is_before_deadline(at_ns - attempts.first_sent_ns(slot))
     }
 
@@ -130,7 +130,8 @@ impl BalancerStep<'_, dyn Policy> {
             .then(|| self.in_flight.attempts.history(slot).last_server)
     }
 
-    /// Sends a retry. If no server is available, the request ends with its last failure.
+    /// Sends a retry. If no server is available, the request ends with its last failure, because a
+    /// retry does not wait in the queue.
     pub(super) fn retry(&mut self, at_ns: Nanos, slot: u32) {
         let history = self.in_flight.attempts.history(slot);
         let kind = history.last_failure;
@@ -139,11 +140,7 @@ impl BalancerStep<'_, dyn Policy> {
         let connected = self.in_flight.connections.server(request.connection, at_ns);
         let server = connected.or_else(|| match self.params.workload.attempts.retries.avoid {
             Avoid::Nothing => self.choose(at_ns, &request, None),
-            Avoid::Last => self.choose(
-                at_ns,
-                &request,
-                Some(last_server).filter(|_| self.params.servers > 1),
-            ),
+            Avoid::Last => self.choose(at_ns, &request, Some(last_server)),
             Avoid::Tried => self.choose_untried(at_ns, slot),
             Avoid::Others => Some(last_server),
             Avoid::Redraw(draws) => self.redraw(at_ns, slot, draws),
@@ -181,7 +178,10 @@ impl BalancerStep<'_, dyn Policy> {
     /// table. Source: `chooseHost` in Envoy's `ring_hash_lb.cc` and `maglev_lb.cc`.
     fn redraw(&mut self, at_ns: Nanos, slot: u32, draws: u32) -> Option<ServerId> {
         let mut request = self.in_flight.attempts.history(slot).request;
-        let mut server = self.choose(at_ns, &request, None)?;
+        let Some(mut server) = self.propose(at_ns, &request, None) else {
+            let last_server = self.in_flight.attempts.history(slot).last_server;
+            return self.choose_fallback(at_ns, Some(last_server));
+        };
         for _ in 0..draws {
             if !self
                 .in_flight
@@ -192,7 +192,7 @@ impl BalancerStep<'_, dyn Policy> {
                 break;
             }
             request.key = mix(!request.key);
-            server = self.choose(at_ns, &request, None)?;
+            server = self.propose(at_ns, &request, None).unwrap_or(server);
         }
         Some(server)
     }

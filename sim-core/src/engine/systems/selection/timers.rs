@@ -1,12 +1,11 @@
 //! Events that originate at the node: timers, queue timeouts and closed-loop clients.
 
 use super::BalancerStep;
-use crate::messages::{ArrivalOrder, Response, Status};
+use crate::messages::Status;
 use crate::model::failure::FailureKind;
 use crate::model::result::RequestOutcome;
 use crate::node::health::Blame;
 use crate::node::requests::InFlight;
-use crate::node::requests::attempts::Attempt;
 use crate::node::requests::timers::{Timer, TimerKind};
 use crate::policy::Policy;
 use crate::util::time::Nanos;
@@ -77,10 +76,7 @@ impl BalancerStep<'_, dyn Policy> {
                 self.retry(at_ns, slot);
             }
             TimerKind::AttemptTimeout => {
-                let awaited = self.in_flight.attempts.awaited(slot, number);
-                let is_connected =
-                    |sent: &Attempt| !self.params.is_connecting(sent.server, sent.sent_ns, at_ns);
-                let Some(attempt) = awaited.filter(is_connected) else {
+                let Some(attempt) = self.in_flight.attempts.awaited(slot, number) else {
                     return;
                 };
                 self.abandon_attempt(at_ns, slot, &attempt, Some(Status::TimedOut), Blame::Server);
@@ -92,18 +88,11 @@ impl BalancerStep<'_, dyn Policy> {
         }
     }
 
-    /// Processes a response that arrived during a pause, unless its request has ended since.
+    /// Ends an attempt with the `status` of its timer, unless it has ended since.
     #[cold]
     fn on_held_response(&mut self, at_ns: Nanos, slot: u32, number: u32, status: Status) {
         if let Some(attempt) = self.in_flight.attempts.awaited(slot, number) {
-            let response = Response {
-                node: self.id,
-                arrival: ArrivalOrder::new(&self.params.ticks, 0, status),
-                server: attempt.server.0,
-                attempt: number,
-                request: slot.into(),
-            };
-            self.on_response(at_ns, &response);
+            self.on_status(at_ns, slot, &attempt, status);
         }
     }
 

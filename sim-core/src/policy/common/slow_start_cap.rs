@@ -1,0 +1,294 @@
+//! Slow start for any policy that has no weights to scale: a starting server gets at most its
+//! weighted share of the attempts.
+//!
+//! That share is its weight times its slow start factor, divided by the sum of those products over
+//! the available servers. With every attempt that the node sends, the server earns its share of one
+//! *credit*, and an attempt to it costs one. If the policy selects a server without a credit, the
+//! server is *held*: it is unavailable to the policy until it has earned one.
+//!
+//! If the policy finds no other server, it gets the held ones back, so slow start rejects nothing.
+//! With priority levels or zones, each set of servers has a cap of its own.
+//!
+//! Cost: O(log servers) amortized for an attempt, and O(servers) for each update of the shares.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
+
+use crate::policy::prelude::*;
+
+/// How often the shares are updated in one window. They lag behind the ramp by up to 1% of it.
+const UPDATES_PER_WINDOW: Nanos = 100;
+/// The most credits that a server can save, or owe. A random or hashed selection is irregular, so
+/// with fewer it would fall short of the share.
+const MAX_CREDITS: f64 = 8.0;
+/// A server may owe credits if its factor is at least this fraction of the highest one. If all servers
+/// start together, they would otherwise have to take strict turns, and a hash would keep no key.
+const NEARLY_WARMEST: f64 = 0.9;
+
+/// A policy whose selections of starting servers are capped.
+#[derive(Debug)]
+pub(crate) struct SlowStartCap {
+    policy: PolicyState,
+    weights: Arc<[f64]>,
+    /// The accounts of the available servers in slow start, by ID.
+    accounts: BTreeMap<u32, Account>,
+    /// For each server, whether it is held.
+    is_held: Vec<bool>,
+    /// The held servers, each with the value of `attempts` at which it has a credit again.
+    releases: BinaryHeap<Reverse<(u64, u32)>>,
+    /// Number of attempts that the node has sent to any of these servers.
+    attempts: u64,
+    update_interval_ns: Nanos,
+    next_update_ns: Nanos,
+}
+
+/// The credits of one server.
+#[derive(Clone, Copy, Debug)]
+struct Account {
+    /// The credits that it earns with each attempt of the node.
+    share: f64,
+    /// The lowest allowed balance, which is 0 or negative.
+    floor: f64,
+    balance: f64,
+    /// The value of [`SlowStartCap::attempts`] that `balance` includes.
+    attempts: u64,
+}
+
+impl Account {
+    /// Adds the credits that the server has earned by the time the node has sent `attempts`.
+    fn earn(&mut self, attempts: u64) {
+        let earned = (attempts - self.attempts) as f64 * self.share;
+        self.balance = (self.balance + earned).min(MAX_CREDITS);
+        self.attempts = attempts;
+    }
+
+    /// Returns how many more attempts the node must send until the server can pay for one.
+    fn attempts_to_wait(&self) -> u64 {
+        libm::ceil((self.floor + 1.0 - self.balance) / self.share) as u64
+    }
+}
+
+impl SlowStartCap {
+    /// Wraps `policy`, for slow starts that last `window_ns`.
+    pub(crate) fn new(context: &PolicyContext, window_ns: Nanos, policy: PolicyState) -> Self {
+        Self {
+            policy,
+            weights: Arc::clone(&context.weights),
+            accounts: BTreeMap::new(),
+            is_held: vec![false; context.servers as usize],
+            releases: BinaryHeap::new(),
+            attempts: 0,
+            update_interval_ns: window_ns / UPDATES_PER_WINDOW,
+            next_update_ns: 0,
+        }
+    }
+
+    /// Gives the policy the held servers back that have a credit after `attempts`.
+    fn release(&mut self, candidates: &Candidates<'_>, attempts: u64) {
+        while let Some(&Reverse((due, server))) = self.releases.peek()
+            && due <= attempts
+        {
+            self.releases.pop();
+            self.set_held(candidates, server, false);
+        }
+    }
+
+    fn set_held(&mut self, candidates: &Candidates<'_>, server: u32, is_held: bool) {
+        self.is_held[server as usize] = is_held;
+        self.policy
+            .on_state_change(ServerId(server), candidates.state(server));
+    }
+
+    /// Recomputes the shares, and opens and closes accounts. O(servers).
+    fn update_shares(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) {
+        self.next_update_ns = candidates.at_ns().saturating_add(self.update_interval_ns);
+        self.release(candidates, u64::MAX);
+        let factors = candidates
+            .servers()
+            .filter(|&server| candidates.is_available(server) || candidates.is_tried(server))
+            .map(|server| (server, candidates.slow_start_factor(server)));
+        let (mut total, mut highest) = (0.0, 0.0);
+        for (server, factor) in factors.clone() {
+            total += self.weights[server as usize] * factor;
+            highest = factor.max(highest);
+        }
+        let mut previous = std::mem::take(&mut self.accounts);
+        for (server, factor) in factors.filter(|&(_, factor)| factor < 1.0) {
+            let balance = match previous.get_mut(&server) {
+                Some(account) => {
+                    account.earn(self.attempts);
+                    account.balance
+                }
+                // The first credit is there with the probability `factor`. Otherwise all nodes would
+                // use the server at the same time, or never if each has few requests.
+                None => factor + stream.random::<f64>(),
+            };
+            let may_owe = factor >= NEARLY_WARMEST * highest;
+            let account = Account {
+                share: self.weights[server as usize] * factor / total,
+                floor: if may_owe { -MAX_CREDITS } else { 0.0 },
+                balance,
+                attempts: self.attempts,
+            };
+            self.accounts.insert(server, account);
+        }
+    }
+
+    /// Holds `server` if it is in slow start and has no credit. Returns whether it did.
+    fn hold(&mut self, candidates: &Candidates<'_>, server: u32, stream: &mut SimRng) -> bool {
+        if candidates.slow_start_factor(server) >= 1.0 || self.is_held[server as usize] {
+            return false;
+        }
+        if !self.accounts.contains_key(&server) {
+            self.update_shares(candidates, stream);
+        }
+        let Some(account) = self.accounts.get_mut(&server) else {
+            return false;
+        };
+        account.earn(self.attempts);
+        let wait = account.attempts_to_wait();
+        if wait > 0 {
+            let due = self.attempts.saturating_add(wait);
+            self.releases.push(Reverse((due, server)));
+            self.set_held(candidates, server, true);
+        }
+        wait > 0
+    }
+}
+
+impl Policy for SlowStartCap {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+        if candidates.has_slow_starts() {
+            if candidates.at_ns() >= self.next_update_ns {
+                self.update_shares(candidates, stream);
+            }
+            self.release(candidates, self.attempts);
+            while let Some(server) = self
+                .policy
+                .choose(&candidates.without(&self.is_held), stream)
+            {
+                if !self.hold(candidates, server.0, stream) {
+                    return Some(server);
+                }
+            }
+            if self.releases.is_empty() {
+                return None;
+            }
+        } else {
+            self.accounts.clear();
+        }
+        self.release(candidates, u64::MAX);
+        self.policy.choose(candidates, stream)
+    }
+
+    fn on_send(&mut self, server: ServerId, state: &ServerState, at_ns: Nanos) {
+        self.attempts += 1;
+        if let Some(account) = self.accounts.get_mut(&server.0) {
+            account.earn(self.attempts);
+            // An attempt that had no other server, or that a session sent there, leaves no debt.
+            account.balance = (account.balance - 1.0).max(account.floor);
+        }
+        self.policy.on_send(server, state, at_ns);
+    }
+
+    fn accept_sticky(&mut self, candidates: &Candidates<'_>, server: ServerId) -> bool {
+        self.policy.accept_sticky(candidates, server)
+    }
+
+    fn on_state_change(&mut self, server: ServerId, state: &ServerState) {
+        self.policy.on_state_change(server, state);
+    }
+
+    fn tracks_reports(&self) -> bool {
+        self.policy.tracks_reports()
+    }
+
+    fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
+        self.policy.on_response(server, state, response);
+    }
+
+    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
+        self.policy.has_marked_down(server, at_ns)
+    }
+
+    fn on_load_signal(&mut self, signal: &SignalMessage, at_ns: Nanos) {
+        self.policy.on_load_signal(signal, at_ns);
+    }
+
+    fn select_probe_targets(
+        &mut self,
+        candidates: &Candidates<'_>,
+        stream: &mut SimRng,
+        targets: &mut Vec<ServerId>,
+    ) {
+        self.policy
+            .select_probe_targets(candidates, stream, targets);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::registry::FirstAvailableConfig;
+    use crate::policy::tests::{candidates, policy_context, view};
+    use crate::policy::view::SlowStart;
+    use crate::util::rng::{Purpose, stream};
+
+    /// The slow start factor of each server.
+    #[derive(Debug)]
+    struct Factors(Vec<f64>);
+
+    impl SlowStart for Factors {
+        fn slow_start_factor(&self, server: ServerId, _: Nanos) -> f64 {
+            self.0[server.index()]
+        }
+    }
+
+    /// Returns the servers of `attempts` attempts under a policy that always wants the lowest ID.
+    fn select(factors: &[f64], attempts: usize) -> Vec<u32> {
+        let servers = factors.len() as u32;
+        let (view, factors) = (view(servers, 1), Factors(factors.to_vec()));
+        let policy = boxed(FirstAvailableConfig::default());
+        let mut cap = SlowStartCap::new(&policy_context(servers, 1), SECOND, policy);
+        let candidates = candidates(&view, 0, None).with_slow_starts(Some(&factors));
+        let mut stream = stream(1, 0, Purpose::Policy, 0);
+        let attempt = |_| {
+            let server = cap.choose(&candidates, &mut stream).expect("a server");
+            cap.on_send(server, candidates.state(server.0), 0);
+            server.0
+        };
+        (0..attempts).map(attempt).collect()
+    }
+
+    #[test]
+    fn a_greedy_policy_gives_each_starting_server_its_weighted_share() {
+        for factors in [
+            &[0.1, 1.0, 1.0][..],
+            &[0.1, 0.1, 0.1, 0.5, 1.0],
+            &[0.1, 0.1, 0.1],
+            &[0.1, 0.2, 0.4],
+            &[0.1],
+        ] {
+            let selected = select(factors, 10_000);
+            for (server, factor) in (0..).zip(factors).filter(|(_, factor)| **factor < 1.0) {
+                let expected = 10_000.0 * factor / factors.iter().sum::<f64>();
+                let count = selected.iter().filter(|other| **other == server).count();
+                let is_close = (count as f64 - expected).abs() < 2.0 * MAX_CREDITS + 2.0;
+                assert!(is_close, "{factors:?}: {server} has {count}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_server_that_is_nearly_the_warmest_may_owe_credits() {
+        let burst = |factor: f64| {
+            let mut factors = vec![1.0; 1_000];
+            factors[0] = factor;
+            let selected = select(&factors, 20);
+            selected.iter().filter(|server| **server == 0).count()
+        };
+        assert!(burst(0.89) <= 1);
+        assert!((8..=9).contains(&burst(0.9)));
+    }
+}
