@@ -2,7 +2,8 @@
 //!
 //! Each benchmark warms up a fleet and keeps running its real schedules. Two extra systems start
 //! and stop a stopwatch around the system under test, so it always sees the input and the cache
-//! contents of a real run. The time includes bevy's cost of calling it.
+//! contents of a real run. The time includes Bevy's cost of calling it, and the
+//! check of the entities that follows every added system.
 //!
 //! One iteration is one tick on one thread. The elements of the throughput are named at each group.
 //!
@@ -18,19 +19,15 @@
 use std::time::{Duration, Instant};
 
 use bench_harness::bench_workload::{Workload, endless};
-use bevy_ecs::prelude::*;
 use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
 use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::params::engine_choice::{LoopNeeds, choose_request_loop};
 use sim_core::config::{Fanout, Fault, FaultKind, GossipConfig, GossipPayload, Scenario, Targets};
-use sim_core::engine::resources::{Clock, RunParams};
-use sim_core::engine::schedule::{Phase, TickSchedules};
+use sim_core::engine::prelude::*;
 use sim_core::engine::simulation::Options;
-use sim_core::engine::spawn::spawn_fleet;
 use sim_core::settings::prelude::SettingsEnum;
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
+use sim_core::util::time::seconds;
 
 /// Multiples of 200, so that a whole number of heartbeats is sent per tick on average.
 const SERVERS: [u32; 3] = [1_000, 10_000, 100_000];
@@ -175,59 +172,46 @@ fn stop_stopwatch(stopwatch: ResMut<Stopwatch>) {
 
 /// A running fleet with a stopwatch around one phase.
 struct TimedFleet {
-    world: World,
-    schedules: TickSchedules,
+    simulation: Simulation,
+    tick_ns: Nanos,
 }
 
 impl TimedFleet {
     fn warmed_up(scenario: &Scenario, phase: Phase) -> Self {
-        let mut params = RunParams::new(scenario, 0, 0);
-        let needs = LoopNeeds {
-            batches: true,
-            general_loop: false,
+        // Batches run tick by tick, whatever the size of the fleet.
+        let options = Options {
+            always_parallel: true,
+            ..Options::default()
         };
-        choose_request_loop(scenario, &mut params, needs);
-        let warm_up_ticks = params.ticks.tick_of(scenario.warmup_ns);
-        let world = spawn_fleet(scenario, params, Options::default());
-        let mut world = world.expect("the scenario has no trace");
-        world.insert_resource(Stopwatch {
+        let mut simulation = Simulation::new(scenario, 0, 0, options).expect("no trace");
+        simulation.world_mut().insert_resource(Stopwatch {
             started: Instant::now(),
             total: Duration::ZERO,
         });
+        let mut pairs = Phase::CONTROL.windows(2).chain(Phase::REQUESTS.windows(2));
+        let pair = pairs.find(|pair| pair[1] == phase);
+        let previous = pair.expect("the phase is not the first of its schedule")[0];
+        simulation
+            .add_systems(previous, start_stopwatch)
+            .add_systems(phase, stop_stopwatch);
 
-        let mut schedules = TickSchedules::new(&mut world);
-        let (schedule, order) = if Phase::CONTROL.contains(&phase) {
-            (&mut schedules.control, &Phase::CONTROL[..])
-        } else {
-            (&mut schedules.requests, &Phase::REQUESTS[..])
+        let tick_ns = scenario.engine.tick_ns;
+        let mut fleet = Self {
+            simulation,
+            tick_ns,
         };
-        // No other system may run between the stopwatch and the phase.
-        let (mut start, mut stop) = (start_stopwatch.before(phase), stop_stopwatch.after(phase));
-        for pair in order.windows(2) {
-            if pair[1] == phase {
-                start = start.after(pair[0]);
-            } else if pair[0] == phase {
-                stop = stop.before(pair[1]);
-            }
-        }
-        schedule.add_systems((start, stop));
-
-        let mut fleet = Self { world, schedules };
-        fleet.run(warm_up_ticks);
+        fleet.run(scenario.warmup_ns / tick_ns);
         fleet
     }
 
     /// Simulates `ticks` ticks and returns the time spent in the timed phase.
     fn run(&mut self, ticks: u64) -> Duration {
-        let end = self.world.resource::<Clock>().tick + ticks;
-        while self.world.resource::<Clock>().tick < end {
-            self.schedules.run_tick(&mut self.world);
-            assert!(
-                self.schedules.advance_clock(&mut self.world),
-                "the scenario is too short"
-            );
-        }
-        std::mem::take(&mut self.world.resource_mut::<Stopwatch>().total)
+        let total = |simulation: &Simulation| simulation.world().resource::<Stopwatch>().total;
+        let before = total(&self.simulation);
+        let end_ns = self.simulation.now_ns() + ticks * self.tick_ns;
+        let is_running = self.simulation.advance_to(end_ns).expect("no trace");
+        assert!(is_running, "the scenario is too short");
+        total(&self.simulation).saturating_sub(before)
     }
 }
 

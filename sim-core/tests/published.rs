@@ -306,12 +306,12 @@ fn pick_first_keeps_its_server() {
     assert_eq!(node.choices(50), [first; 50]);
     node.view
         .edit(&mut *node.policy)
-        .block(ServerId(first), BlockReasons::EJECTED);
+        .block(ServerId(first), BlockReasons::MANUAL);
     let second = node.choose();
     assert!(second != first);
     node.view
         .edit(&mut *node.policy)
-        .unblock(ServerId(first), BlockReasons::EJECTED);
+        .unblock(ServerId(first), BlockReasons::MANUAL);
     assert_eq!(node.choices(50), [second; 50]);
 }
 

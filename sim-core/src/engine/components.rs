@@ -4,25 +4,39 @@
 //! requests are not entities. They are rows in dense arrays inside these components, because
 //! spawning an entity costs more than simulating a request.
 //!
-//! All entities are spawned before the first tick and keep their components, so bevy stores each
-//! kind in one table, in spawn order. The row of a node in that table is its id.
+//! | Entity | Component | What a system of your own can do with it |
+//! |---|---|---|
+//! | node | [`NodeId`] | Tell the nodes apart. |
+//! | node | [`View`] | Read what the node believes about each server. |
+//! | node | [`View`] and [`PolicyState`] | Block a server, with [`View::edit`]. |
+//! | node | [`InFlight`] | Count the node's requests, with [`Fleet::node`]. |
+//! | node | [`Traffic`], [`GossipState`], [`PeerInbox`], [`PeerOutbox`] | Filter a query. Their contents are private. |
+//! | shard | [`Servers`] | Read the true state of a server, with [`Fleet::server`]. |
+//! | shard | [`Heartbeats`], [`Responses`] | Filter a query. Their contents are private. |
+//!
+//! All entities are spawned before the first tick, and Bevy stores each kind in one table, in spawn
+//! order. The row of a node in that table is its ID. A component that only some nodes have would
+//! split the table, so it needs `#[component(storage = "SparseSet")]`.
+//!
+//! [`Fleet::node`]: super::fleet::Fleet::node
+//! [`Fleet::server`]: super::fleet::Fleet::server
 
 use bevy_ecs::prelude::*;
 
 use crate::config::params::RunParams;
-pub(crate) use crate::messages::Responses;
+pub use crate::messages::Responses;
 pub(crate) use crate::node::cluster::ClusterView;
 pub(crate) use crate::node::counters::NodeCounters;
-pub(crate) use crate::node::gossip::GossipState;
+pub use crate::node::gossip::GossipState;
 pub(crate) use crate::node::health::HealthMonitor;
-pub(crate) use crate::node::peer_messages::{PeerInbox, PeerOutbox};
-pub(crate) use crate::node::requests::InFlight;
-pub(crate) use crate::node::traffic::Traffic;
-pub(crate) use crate::policy::PolicyState;
-pub(crate) use crate::policy::view::View;
-pub(crate) use crate::server::Servers;
-pub(crate) use crate::server::heartbeats::Heartbeats;
-use crate::util::ids::NodeId;
+pub use crate::node::peer_messages::{PeerInbox, PeerOutbox};
+pub use crate::node::requests::InFlight;
+pub use crate::node::traffic::Traffic;
+pub use crate::policy::PolicyState;
+pub use crate::policy::view::View;
+pub use crate::server::Servers;
+pub use crate::server::heartbeats::Heartbeats;
+pub use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, SimRng};
 use crate::util::time::Nanos;
 
@@ -40,6 +54,8 @@ pub(crate) struct ShardBundle {
 /// The components of a load balancer node.
 #[derive(Bundle)]
 pub(crate) struct NodeBundle {
+    /// The node's ID, for added systems. The engine uses the row.
+    pub(crate) id: NodeId,
     /// The last known state of each server. It is as stale as the heartbeats that built it.
     pub(crate) view: View,
     /// The policy and its data structure, such as the min-heap of `lowest_latency`.

@@ -24,16 +24,16 @@ use bevy_ecs::prelude::*;
 
 use super::components::NodeCounters;
 pub(crate) use super::parallelism::Parallelism;
-pub use super::recorders::Recorders;
+pub(crate) use super::recorders::Recorders;
 pub use crate::config::params::RunParams;
-pub use crate::node::actual_state::ActualState;
+pub(crate) use crate::node::actual_state::ActualState;
 use crate::node::counters::WorkerBuffers;
-pub use crate::node::partitions::Links;
-pub use crate::node::registry::Registry;
-pub use crate::node::sessions::LastServers;
-pub use crate::node::statuses::NodeStatuses;
-pub use crate::node::subscriptions::{HeartbeatRequests, Subscriptions};
-pub use crate::node::trace_feed::TraceFeed;
+pub(crate) use crate::node::partitions::Links;
+pub(crate) use crate::node::registry::Registry;
+pub(crate) use crate::node::sessions::LastServers;
+pub(crate) use crate::node::statuses::NodeStatuses;
+pub(crate) use crate::node::subscriptions::{HeartbeatRequests, Subscriptions};
+pub(crate) use crate::node::trace_feed::TraceFeed;
 use crate::policy::view::Freshness;
 use crate::server::ServerSnapshot;
 use crate::util::time::Nanos;
@@ -62,7 +62,9 @@ pub(crate) struct DueSchedules {
 #[derive(Resource, Clone, Debug)]
 pub struct Clock {
     /// The number of the current tick, from 0.
-    pub tick: u64,
+    pub(crate) tick: u64,
+    /// The tick after the last one that `completion` has served.
+    pub(crate) unserved_tick: u64,
     /// The number of the quantum that contains the current tick, from 0.
     pub(crate) quantum: u64,
     /// Whether the current tick is the first of its quantum.
@@ -71,7 +73,8 @@ pub struct Clock {
     pub(crate) freshness: Freshness,
     /// How many tasks the systems split the current tick into.
     pub(crate) parallelism: Parallelism,
-    tick_ns: Nanos,
+    /// The length of a tick. With the event loop, [`RunParams`] has another one.
+    pub(crate) tick_ns: Nanos,
     ticks_per_quantum: u64,
     next_control_quantum: u64,
     next_gossip_quantum: u64,
@@ -83,6 +86,7 @@ impl Clock {
     pub(crate) fn new(params: &RunParams, parallelism: Parallelism) -> Self {
         Self {
             tick: 0,
+            unserved_tick: 0,
             quantum: 0,
             is_boundary: true,
             freshness: Freshness::new(&params.ticks, 0, params.heartbeat_timeout_ns),
@@ -95,14 +99,24 @@ impl Clock {
         }
     }
 
-    /// Returns the start of the current tick.
-    pub(crate) const fn now_ns(&self) -> Nanos {
+    /// Returns the simulated time in nanoseconds: the start of the current tick.
+    pub const fn now_ns(&self) -> Nanos {
         self.tick * self.tick_ns
+    }
+
+    /// Returns the time up to which the servers have run.
+    pub(crate) fn servers_now_ns(&self) -> Nanos {
+        self.tick.max(self.unserved_tick) * self.tick_ns
+    }
+
+    /// Returns the length of a quantum.
+    pub(crate) const fn quantum_ns(&self) -> Nanos {
+        self.ticks_per_quantum * self.tick_ns
     }
 
     /// Returns the first quantum that starts after `at_ns`.
     pub(crate) const fn quantum_after(&self, at_ns: Nanos) -> u64 {
-        at_ns / (self.ticks_per_quantum * self.tick_ns) + 1
+        at_ns / self.quantum_ns() + 1
     }
 
     /// Makes both schedules run at the start of `quantum`, or earlier.

@@ -7,15 +7,15 @@
 //! signals just as they drop responses.
 
 use super::Heartbeat;
+use super::reported_values::{Carrier, ReportedValues};
 use crate::util::time::Nanos;
 
 /// The size of a signal or probe that is sent as a separate packet: 20 bytes of payload and 28
 /// bytes of IPv4 and UDP headers.
 pub(crate) const SIGNAL_BYTES: u64 = 48;
 
-/// The size of a [`ResponseReport`], which needs no packet: send time 8, load 4, capacity 4 and mean
-/// latency 8.
-pub(crate) const RESPONSE_REPORT_BYTES: u64 = 24;
+/// The size of a [`ResponseReport`], which needs no packet: send time 8, and the values.
+pub(crate) const RESPONSE_REPORT_BYTES: u64 = 8 + ReportedValues::wire_bytes(Carrier::Response);
 
 /// The load report in a response (`heartbeat.piggyback`).
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -33,8 +33,8 @@ impl From<&Heartbeat> for StatusReport {
             server: heartbeat.server,
             version: heartbeat.version,
             is_down: false,
-            lifecycle: heartbeat.lifecycle,
-            capacity: heartbeat.capacity,
+            lifecycle: heartbeat.values.lifecycle,
+            capacity: heartbeat.values.capacity,
         }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) enum Truth {
 
 /// Which servers are actually up, according to the fault schedule and to overload crashes.
 #[derive(Resource, Clone, Debug)]
-pub struct ActualState {
+pub(crate) struct ActualState {
     /// The index of the next server change in the fault schedule.
     next: usize,
     servers: Vec<ServerStatus>,

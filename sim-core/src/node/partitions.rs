@@ -14,7 +14,7 @@ use crate::config::params::RunParams;
 
 /// The network partitions that are currently active.
 #[derive(Resource, Clone, Debug, Default)]
-pub struct Links {
+pub(crate) struct Links {
     /// The index of the next link change in the fault schedule.
     next: usize,
     /// The active partitions. A partition that overlapping faults have started twice appears twice.

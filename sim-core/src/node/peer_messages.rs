@@ -71,7 +71,7 @@ impl Transmission {
 
 /// The outgoing messages of one node to other nodes.
 #[derive(Component, Debug)]
-pub(crate) struct PeerOutbox {
+pub struct PeerOutbox {
     node: u32,
     sequence: u32,
     stream: SimRng,
@@ -128,7 +128,7 @@ impl PeerOutbox {
 
 /// The messages in transit to one node from other nodes.
 #[derive(Component, Debug, Default)]
-pub(crate) struct PeerInbox {
+pub struct PeerInbox {
     /// The messages, in the order of handling.
     pub(crate) pending: BTreeMap<DeliveryOrder, Payload>,
 }

@@ -141,7 +141,7 @@ impl Binding {
 /// The last server of each session, by session number. It models both the cookies of the clients
 /// and the stick table of a node.
 #[derive(Resource, Clone, Debug, Default)]
-pub struct LastServers(BTreeMap<u32, Binding>);
+pub(crate) struct LastServers(BTreeMap<u32, Binding>);
 
 impl LastServers {
     /// Records a visit. Returns whether the session has moved to a different server, or `None` if

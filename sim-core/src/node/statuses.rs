@@ -68,7 +68,7 @@ impl StatusEntry {
 
 /// The actual status of every node.
 #[derive(Resource, Clone, Debug)]
-pub struct NodeStatuses {
+pub(crate) struct NodeStatuses {
     entries: Vec<StatusEntry>,
     /// The nodes whose requests may need to be redirected, sorted. It is empty in a run without
     /// node faults.

@@ -16,11 +16,11 @@ use crate::util::ids::ServerId;
 /// The unanswered requests for a heartbeat, as `(server, node)`. A node asks its servers when it starts
 /// or gains them, if they [send their heartbeats directly](crate::config::HeartbeatConfig::is_direct).
 #[derive(Resource, Clone, Debug, Default)]
-pub struct HeartbeatRequests(pub(crate) BTreeSet<(u32, u32)>);
+pub(crate) struct HeartbeatRequests(pub(crate) BTreeSet<(u32, u32)>);
 
 /// The sorted lists of nodes from which servers take the receivers of their heartbeats.
 #[derive(Resource, Clone, Debug, PartialEq, Eq)]
-pub enum Subscriptions {
+pub(crate) enum Subscriptions {
     /// All servers have the same list.
     Shared(Vec<u32>),
     /// Each server has a list: its monitors, or the nodes that have it in their subset.

@@ -36,7 +36,7 @@ impl From<RunError> for UserError {
 
 /// Reads a trace one record ahead of the simulation. It is empty if the scenario has no trace.
 #[derive(Resource, Default)]
-pub struct TraceFeed {
+pub(crate) struct TraceFeed {
     source: Option<Box<dyn TraceSource>>,
     next: Option<TraceRecord>,
     /// The number of records before `next`.

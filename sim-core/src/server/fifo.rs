@@ -163,17 +163,46 @@ impl FifoServers {
     ) -> ServerSnapshot {
         let server = &mut self.servers[index as usize];
         server.complete_before(at_ns);
-        let capacity = params.groups[server.group as usize].concurrency;
-        let in_server = server.attempts.in_system().len() as u32;
+        let in_server = server.attempts.in_system().len();
+        Self::describe(params, server.group, in_server, server.latency, at_ns)
+    }
+
+    /// Like [`Self::snapshot`], but keeps the finished attempts in the list.
+    pub(crate) fn peek(&self, params: &RunParams, index: u32, at_ns: Nanos) -> ServerSnapshot {
+        let server = &self.servers[index as usize];
+        let attempts = server.attempts.in_system();
+        let finished = attempts.partition_point(|&(finish_ns, _)| finish_ns < at_ns);
+        let mut latency = server.latency;
+        for &(finish_ns, sojourn_ns) in &attempts[..finished] {
+            latency.observe(finish_ns, sojourn_ns);
+        }
+        Self::describe(
+            params,
+            server.group,
+            attempts.len() - finished,
+            latency,
+            at_ns,
+        )
+    }
+
+    /// Returns the state of a server of `group` that holds `in_server` attempts.
+    #[inline]
+    fn describe(
+        params: &RunParams,
+        group: u32,
+        in_server: usize,
+        latency: LatencyEwma,
+        at_ns: Nanos,
+    ) -> ServerSnapshot {
+        let capacity = params.groups[group as usize].concurrency;
+        let in_server = in_server as u32;
         let active = in_server.min(capacity);
         ServerSnapshot {
             active,
             waiting: in_server - active,
             capacity,
             lifecycle: Lifecycle::Serving,
-            latency_ns: server
-                .latency
-                .reported_ns(at_ns, params.heartbeat.latency_decay_ns),
+            latency_ns: latency.reported_ns(at_ns, params.heartbeat.latency_decay_ns),
             up: true,
         }
     }

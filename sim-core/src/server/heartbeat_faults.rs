@@ -114,13 +114,13 @@ impl HeartbeatFaults {
             Inconsistency::Impossible => {
                 // A cycle could give the same flaw to one node each time, if the nodes poll in turns.
                 match self.stream.random_range(0..4_u32) {
-                    0 => sent.capacity = 0,
+                    0 => sent.values.capacity = 0,
                     1 => {
-                        sent.active = sent.capacity.saturating_add(1);
-                        sent.load = sent.load.max(sent.active);
+                        sent.values.active = sent.values.capacity.saturating_add(1);
+                        sent.values.load = sent.values.load.max(sent.values.active);
                     }
-                    2 => sent.latency_ns = -1.0 - sent.latency_ns,
-                    _ => sent.latency_ns = f32::NAN,
+                    2 => sent.values.latency_ns = -1.0 - sent.values.latency_ns,
+                    _ => sent.values.latency_ns = f32::NAN,
                 }
             }
             Inconsistency::Backwards => {
@@ -142,16 +142,12 @@ impl HeartbeatFaults {
     }
 }
 
-/// Multiplies the `[load, latency]` of a heartbeat by the factors of a `lie` fault, if there is one.
-pub(crate) fn apply_lie(actual: Heartbeat, lie: Option<[f64; 2]>) -> Heartbeat {
-    let mut sent = actual;
-    if let Some([load, latency]) = lie {
-        // The cast saturates, so a large factor cannot wrap around.
-        sent.load = (f64::from(actual.load) * load).round() as u16;
-        sent.active = sent.load.min(actual.capacity);
-        sent.latency_ns = (f64::from(actual.latency_ns) * latency) as f32;
+/// Applies the `[load, latency]` factors of a `lie` fault to a heartbeat, if there is such a fault.
+pub(crate) fn apply_lie(mut heartbeat: Heartbeat, lie: Option<[f64; 2]>) -> Heartbeat {
+    if let Some(factors) = lie {
+        heartbeat.values = heartbeat.values.falsify(factors);
     }
-    sent
+    heartbeat
 }
 
 /// Returns true with the given probability. Uses no random number if the outcome is certain.

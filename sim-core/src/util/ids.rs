@@ -1,5 +1,7 @@
 //! Typed indices of servers and nodes, so that the compiler rejects a mix-up.
 
+use bevy_ecs::prelude::Component;
+
 /// Index of a server among all servers of the scenario. Server groups are numbered in file order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerId(pub u32);
@@ -11,6 +13,8 @@ impl ServerId {
     }
 }
 
-/// Index of a node (load balancer) among all nodes of the scenario.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// Index of a node (load balancer) among all nodes of the scenario. Each node has its ID as a
+/// component.
+#[derive(Component, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[component(immutable)]
 pub struct NodeId(pub u32);

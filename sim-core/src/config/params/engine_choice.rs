@@ -3,7 +3,8 @@
 //! The simple implementations use less time and memory. The general ones support every feature and
 //! give the same results where both apply.
 //!
-//! [`choose_request_loop`] is the only place that chooses a request loop. There are four:
+//! [`choose_request_loop`] chooses one of four request loops. Only adding a system after a phase of
+//! the requests changes that choice, from the event loop to batches.
 //!
 //! | [`Driver`] | Fast path | General loop |
 //! |---|---|---|
@@ -45,16 +46,16 @@ pub(crate) enum Driver {
 
 /// What the caller of a run needs from its request loop, apart from the scenario's features.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LoopNeeds {
+pub(crate) struct LoopNeeds {
     /// Only batches can use several threads, or stop after each tick.
-    pub batches: bool,
+    pub(crate) batches: bool,
     /// Only the general loop logs requests and samples attempts.
-    pub general_loop: bool,
+    pub(crate) general_loop: bool,
 }
 
 /// Sets the fastest request loop that supports `scenario` and `needs` in `params`, which must have
 /// been derived from `scenario`.
-pub fn choose_request_loop(scenario: &Scenario, params: &mut RunParams, needs: LoopNeeds) {
+pub(crate) fn choose_request_loop(scenario: &Scenario, params: &mut RunParams, needs: LoopNeeds) {
     let driver = if !needs.batches && fits_event_loop(scenario, params) {
         Driver::EventLoop
     } else {

@@ -32,6 +32,7 @@ pub(crate) fn completion(
         },
     );
 
+    clock.unserved_tick = clock.tick + 1;
     for (servers, responses) in servers.iter().zip(&*responses) {
         clock.requests_at(servers.next_due().unwrap_or(NEVER));
         clock.requests_at(responses.next_due().unwrap_or(NEVER));

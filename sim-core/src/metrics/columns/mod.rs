@@ -22,6 +22,7 @@ use std::iter::Sum;
 use std::sync::{Mutex, PoisonError};
 
 use crate::config::{PolicyConfig, Scenario, ServerGroup};
+use crate::messages::Heartbeat;
 use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
 use crate::model::control_traffic::ControlTraffic;
 use crate::model::result::{RunResult, SeriesBin, ServerResult};
@@ -38,10 +39,8 @@ pub use percentile::Percentile;
 pub use runs::{METRICS, MetricId};
 pub use zones::{ZoneMetrics, zones};
 
-/// Size of a heartbeat on the wire, in bytes: server ID 4, incarnation 4, sequence number 8, send
-/// time 8, active requests 4, waiting requests 4, capacity 4, mean latency 8, and 28 for the IPv4
-/// and UDP headers.
-pub(crate) const HEARTBEAT_BYTES: u64 = 72;
+/// Size of a heartbeat on the wire, in bytes, with 28 for the IPv4 and UDP headers.
+pub(crate) const HEARTBEAT_BYTES: u64 = Heartbeat::PAYLOAD_BYTES + 28;
 
 /// Returns the size of all control messages and of the load reports in responses.
 fn control_bytes(scenario: &Scenario, traffic: &ControlTraffic) -> u64 {

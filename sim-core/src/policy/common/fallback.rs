@@ -36,7 +36,9 @@ fn select_best(
     servers: impl Iterator<Item = u32>,
     stream: &mut SimRng,
 ) -> Option<ServerId> {
-    let forbidden = BlockReasons::UNUSABLE.with(BlockReasons::TRIED);
+    let forbidden = BlockReasons::UNUSABLE
+        .with(BlockReasons::MANUAL)
+        .with(BlockReasons::TRIED);
     let mut best = MinTracker::default();
     for server in servers {
         let is_available = candidates.is_available(server);

@@ -17,7 +17,6 @@ use super::ServerState;
 use crate::messages::Heartbeat;
 use crate::policy::context::PolicyContext;
 use crate::settings::prelude::*;
-use crate::util::rng::mix;
 use crate::util::time::{Nanos, SECOND};
 
 settings! {
@@ -149,31 +148,31 @@ impl PlausibilityChecker {
         heartbeat: &Heartbeat,
         before: &ServerState,
     ) -> Option<Heartbeat> {
-        if heartbeat.capacity == 0 {
+        if heartbeat.values.capacity == 0 {
             self.count(Flaw::ZeroCapacity);
             return None;
         }
         let mut amended = *heartbeat;
-        if (0.0..=MAX_LATENCY_NS).contains(&heartbeat.latency_ns) {
+        if (0.0..=MAX_LATENCY_NS).contains(&heartbeat.values.latency_ns) {
             self.check_latency(heartbeat);
         } else {
             self.count(Flaw::InvalidLatency);
-            amended.latency_ns = before.latency_ns;
+            amended.values.latency_ns = before.latency_ns;
         }
-        if heartbeat.active > heartbeat.capacity {
+        if heartbeat.values.active > heartbeat.values.capacity {
             self.count(Flaw::ActiveAboveCapacity);
         }
         let max_load = self.context.max_loads[heartbeat.server as usize];
-        if u32::from(heartbeat.load) > max_load {
+        if u32::from(heartbeat.values.load) > max_load {
             self.count(Flaw::LoadAboveLimit);
-            amended.load = max_load.min(u32::from(u16::MAX)) as u16;
+            amended.values.load = max_load.min(u32::from(u16::MAX)) as u16;
         }
         Some(amended)
     }
 
     /// Records the content of a merged heartbeat, to detect another with the same version.
     pub(super) fn record_content(&mut self, heartbeat: &Heartbeat) {
-        self.servers[heartbeat.server as usize].content_hash = content_hash(heartbeat);
+        self.servers[heartbeat.server as usize].content_hash = heartbeat.content_hash();
     }
 
     /// Compares the reported latency with the measured one, and adds or removes a strike.
@@ -188,14 +187,14 @@ impl PlausibilityChecker {
         // A latency of 0 means that the server has not completed a request yet.
         if record.responses < min_responses
             || !record.has_new_response
-            || heartbeat.latency_ns == 0.0
+            || heartbeat.values.latency_ns == 0.0
         {
             return;
         }
         record.has_new_response = false;
         let factor = factor as f32;
-        if heartbeat.latency_ns > record.measured_ns * factor
-            || heartbeat.latency_ns * factor < record.measured_ns
+        if heartbeat.values.latency_ns > record.measured_ns * factor
+            || heartbeat.values.latency_ns * factor < record.measured_ns
         {
             record.strikes = record.strikes.saturating_add(1).min(strikes as u8);
             if u32::from(record.strikes) == strikes && !record.quarantined {
@@ -213,24 +212,8 @@ impl PlausibilityChecker {
     pub(super) fn count_stale(&mut self, heartbeat: &Heartbeat, version: u32) {
         if heartbeat.version < version {
             self.count(Flaw::OutOfOrder);
-        } else if content_hash(heartbeat) != self.servers[heartbeat.server as usize].content_hash {
+        } else if heartbeat.content_hash() != self.servers[heartbeat.server as usize].content_hash {
             self.count(Flaw::Conflicting);
         }
     }
-}
-
-/// Hashes the content of a heartbeat, to detect different heartbeats with the same version.
-fn content_hash(heartbeat: &Heartbeat) -> u32 {
-    let Heartbeat {
-        load,
-        active,
-        capacity,
-        lifecycle,
-        latency_ns,
-        sent_quantum,
-        ..
-    } = *heartbeat;
-    let counts = u64::from(load) | u64::from(active) << 16 | u64::from(capacity) << 32;
-    let rest = u64::from(latency_ns.to_bits()) | u64::from(sent_quantum) << 32;
-    (mix(mix(counts | (lifecycle as u64) << 48) ^ rest) >> 32) as u32
 }

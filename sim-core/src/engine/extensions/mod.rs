@@ -1,0 +1,227 @@
+//! Places the systems that a user adds in the schedules, and protects the engine from their effects.
+//!
+//! Nothing here exists in a run that adds no system and does not change the world.
+
+#[cfg(test)]
+mod tests;
+
+use bevy_ecs::component::ComponentId;
+use bevy_ecs::prelude::*;
+use bevy_ecs::query::QueryFilter;
+use bevy_ecs::schedule::ScheduleConfigs;
+use bevy_ecs::storage::Table;
+use bevy_ecs::system::ScheduleSystem;
+
+use super::components::*;
+use super::resources::Clock;
+use super::schedule::{Phase, TickSchedules};
+use super::spawn::switch_to_batches;
+use crate::util::time::{Nanos, describe_duration};
+
+/// A position in a schedule that has added systems.
+#[derive(SystemSet, Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Position {
+    /// The systems of one call, by its index in [`AddedSystems`].
+    Call(usize),
+    /// After all phases and all added systems.
+    End,
+}
+
+/// The phase and the interval of each call that has added systems.
+#[derive(Resource, Debug, Default)]
+struct AddedSystems(Vec<(Phase, Option<Nanos>)>);
+
+/// Adds `systems` after `phase` and after the systems that were added there before.
+///
+/// # Panics
+/// See [`super::simulation::Simulation::add_systems_every`].
+#[track_caller]
+pub(super) fn add_systems(
+    world: &mut World,
+    schedules: &mut TickSchedules,
+    phase: Phase,
+    interval_ns: Option<Nanos>,
+    systems: ScheduleConfigs<ScheduleSystem>,
+) {
+    let clock = world.resource::<Clock>();
+    let quantum_ns = clock.quantum_ns();
+    assert!(
+        clock.tick == 0,
+        "the simulation has started: add systems before it advances, and use `run_if` to delay one"
+    );
+    assert!(
+        interval_ns.is_none_or(|interval_ns| interval_ns >= quantum_ns),
+        "the interval is in nanoseconds, and must be at least the scenario's `engine.quantum` of {}",
+        describe_duration(quantum_ns)
+    );
+    world.init_resource::<Layout>();
+    let earlier = world.get_resource_or_init::<AddedSystems>().0.clone();
+    if earlier.is_empty() {
+        prepare(&mut schedules.control);
+    }
+    let moves_requests = |phase| Phase::REQUESTS.contains(&phase);
+    let schedule = if moves_requests(phase) {
+        if !earlier.iter().any(|&(other, _)| moves_requests(other)) {
+            switch_to_batches(world);
+            schedules.rebuild_requests(world);
+            prepare(&mut schedules.requests);
+        }
+        &mut schedules.requests
+    } else {
+        &mut schedules.control
+    };
+
+    let call = Position::Call(earlier.len());
+    let mut position = call.after(phase).before(Position::End);
+    if let Some(next) = Phase::all().skip_while(|&other| other != phase).nth(1) {
+        position = position.before(next);
+    }
+    if let Some(previous) = earlier.iter().rposition(|&(other, _)| other == phase) {
+        position = position.after(Position::Call(previous));
+    }
+    if let Some(interval_ns) = interval_ns {
+        position = position.run_if(move |clock: Res<Clock>| {
+            clock.is_boundary && clock.now_ns() % interval_ns < quantum_ns
+        });
+    }
+    // Bevy applies the `Commands` of a system before the next one in a chain.
+    let mut chain = (systems, check_layout).in_set(call);
+    chain_recursively(&mut chain);
+    schedule.configure_sets(position).add_systems(chain);
+    if let Err(error) = schedule.initialize(world) {
+        panic!(
+            "cannot order the systems added at {}. They run right after `Phase::{phase:?}`, in the \
+             order in which they are added. Add them in the order that you need, and remove any \
+             `before`, `after` or `in_set` that contradicts it.\n{}",
+            std::panic::Location::caller(),
+            error.to_string(schedule.graph(), world)
+        );
+    }
+    let mut added = world.resource_mut::<AddedSystems>();
+    added.0.push((phase, interval_ns));
+}
+
+/// Makes the systems run in the order in which they are written, also those of nested tuples.
+fn chain_recursively(systems: &mut ScheduleConfigs<ScheduleSystem>) {
+    if let ScheduleConfigs::Configs {
+        configs, metadata, ..
+    } = systems
+    {
+        metadata.set_chained();
+        configs.iter_mut().for_each(chain_recursively);
+    }
+}
+
+/// Adds what a schedule needs once it has added systems.
+fn prepare(schedule: &mut Schedule) {
+    // With the phases of the other schedule too, Bevy refuses a wrong order instead of ignoring it.
+    for (phase, next) in Phase::all().zip(Phase::all().skip(1)) {
+        schedule.configure_sets((phase, next).chain());
+    }
+    schedule.configure_sets(Position::End.after(Phase::Selection));
+    schedule.add_systems((
+        mark_changed.before(Phase::ServerFaults),
+        request_control_step.in_set(Position::End),
+    ));
+}
+
+/// Marks the public components as changed. The engine bypasses change detection, so a query with
+/// `Changed` would otherwise miss all its writes.
+#[expect(clippy::type_complexity, reason = "it lists the components")]
+fn mark_changed(
+    mut nodes: Query<(&mut View, &mut PolicyState, &mut Traffic, &mut InFlight)>,
+    mut peers: Query<(&mut GossipState, &mut PeerInbox, &mut PeerOutbox)>,
+    mut shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
+) {
+    for (mut view, mut policy, mut traffic, mut in_flight) in &mut nodes {
+        view.set_changed();
+        policy.set_changed();
+        traffic.set_changed();
+        in_flight.set_changed();
+    }
+    for (mut gossip, mut inbox, mut outbox) in &mut peers {
+        gossip.set_changed();
+        inbox.set_changed();
+        outbox.set_changed();
+    }
+    for (mut servers, mut responses, mut heartbeats) in &mut shards {
+        servers.set_changed();
+        responses.set_changed();
+        heartbeats.set_changed();
+    }
+}
+
+/// Keeps the clock from skipping the next multiple of an interval. Also lets `health` see an edit of
+/// a view on the next boundary, so that no result depends on when another step happens to be due.
+fn request_control_step(added: Res<AddedSystems>, views: Query<&View>, mut clock: ResMut<Clock>) {
+    for interval_ns in added.0.iter().filter_map(|&(_, interval_ns)| interval_ns) {
+        let start_ns = clock.quantum * clock.quantum_ns();
+        let due_ns = (start_ns + 1).next_multiple_of(interval_ns);
+        let quantum = due_ns.div_ceil(clock.quantum_ns());
+        clock.control_at(quantum);
+    }
+    if views.iter().any(View::has_updates) {
+        clock.control_at_next_boundary();
+    }
+}
+
+/// The shards and the nodes as they were spawned. The engine needs each kind in one table, in that order.
+#[derive(Resource, Debug)]
+pub(super) struct Layout([EntityKind; 2]);
+
+/// The entities of one kind in spawn order, and the components that the engine gave them.
+#[derive(Debug)]
+struct EntityKind {
+    name: &'static str,
+    entities: Vec<Entity>,
+    components: Vec<ComponentId>,
+}
+
+impl FromWorld for Layout {
+    fn from_world(world: &mut World) -> Self {
+        Self([
+            EntityKind::new::<With<Servers>>(world, "shard"),
+            EntityKind::new::<With<View>>(world, "node"),
+        ])
+    }
+}
+
+impl EntityKind {
+    fn new<F: QueryFilter>(world: &mut World, name: &'static str) -> Self {
+        let entities: Vec<Entity> = world.query_filtered::<Entity, F>().iter(world).collect();
+        Self {
+            name,
+            components: world.entity(entities[0]).archetype().components().to_vec(),
+            entities,
+        }
+    }
+
+    /// Returns the table of `entity`, or `None` if it has been despawned or has lost a component.
+    fn find_table<'w>(&self, world: &'w World, entity: Entity) -> Option<&'w Table> {
+        let table_id = world.get_entity(entity).ok()?.location().table_id;
+        let table = &world.storages().tables[table_id];
+        let is_complete = self.components.iter().all(|&id| table.has_column(id));
+        is_complete.then_some(table)
+    }
+}
+
+/// Panics with advice if the engine can no longer find a node or a shard by its row.
+pub(super) fn check_layout(world: &World) {
+    for kind in &world.resource::<Layout>().0 {
+        let EntityKind { name, entities, .. } = kind;
+        let table = kind.find_table(world, entities[0]);
+        if table.is_some_and(|table| table.entities() == entities) {
+            continue;
+        }
+        let is_complete = |&entity: &Entity| kind.find_table(world, entity).is_some();
+        assert!(
+            entities.iter().all(is_complete),
+            "a {name} was despawned or lost one of the engine's components. To stop a server or a \
+             node, add a fault to the scenario, or block the server in the views."
+        );
+        panic!(
+            "a component was inserted on or removed from only some {name}s, or not in the order of \
+             their IDs. Declare it with `#[component(storage = \"SparseSet\")]`, which allows both."
+        );
+    }
+}

@@ -1,0 +1,105 @@
+//! The true state of the servers and the nodes, for a system of your own.
+
+use bevy_ecs::prelude::*;
+use bevy_ecs::system::SystemParam;
+
+use super::columns::columns;
+use super::components::{InFlight, NodeCounters, Servers, View};
+use super::resources::{Clock, NodeStatuses, RunParams};
+use crate::model::result::Counts;
+use crate::policy::view::Freshness;
+pub use crate::server::ServerSnapshot;
+use crate::util::ids::{NodeId, ServerId};
+
+/// A system parameter that reads the true state of the servers and the nodes. What a node believes
+/// is in its [`View`], which the same system may read or edit.
+///
+/// The state is that at [`Clock::now_ns`]. Once `Phase::Completion` has run, the servers are at the
+/// end of the tick, and once `Phase::Selection` has run, so are the nodes.
+///
+/// A method that takes an ID panics if the scenario has no such server or node.
+#[derive(SystemParam)]
+pub struct Fleet<'w, 's> {
+    params: Res<'w, RunParams>,
+    clock: Res<'w, Clock>,
+    statuses: Res<'w, NodeStatuses>,
+    shards: Query<'w, 's, &'static Servers>,
+    nodes: Query<'w, 's, (&'static NodeCounters, &'static InFlight)>,
+}
+
+/// The true state of a node at one moment. It leaves out the requests of a `bad_requests` fault,
+/// except in `queued`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct NodeSnapshot {
+    /// Whether the node takes new requests: it has joined, and has neither crashed nor begun to leave.
+    pub up: bool,
+    /// The number of requests that have arrived at the node and have not ended, including `queued`.
+    pub in_flight: u64,
+    /// The number of requests that wait at the node for a server or a connection.
+    pub queued: u64,
+    /// The arrivals and their outcomes since time 0, including the warm-up.
+    pub requests: Counts,
+}
+
+impl Fleet<'_, '_> {
+    /// Returns the state of one server.
+    pub fn server(&self, server: ServerId) -> ServerSnapshot {
+        let (servers, index) = self.locate(server);
+        servers.peek(&self.params, index, self.clock.servers_now_ns())
+    }
+
+    /// Returns the state of each server in ID order, including those that are down or join later.
+    pub fn servers(&self) -> impl ExactSizeIterator<Item = (ServerId, ServerSnapshot)> {
+        let ids = (0..self.params.servers).map(ServerId);
+        ids.map(|server| (server, self.server(server)))
+    }
+
+    /// Returns the number of attempts that have reached `server` since time 0, modulo 2^32.
+    pub fn attempts_received(&self, server: ServerId) -> u32 {
+        let (servers, index) = self.locate(server);
+        servers.arrivals(index as usize)
+    }
+
+    /// Returns the state of one node.
+    pub fn node(&self, node: NodeId) -> NodeSnapshot {
+        let (counters, in_flight) = columns(self.nodes.as_readonly());
+        let [mut requests, measured] = counters[node.0 as usize].counts;
+        requests.add(&measured);
+        NodeSnapshot {
+            up: self.statuses.is_up(node.0),
+            in_flight: requests.arrived - requests.by_outcome.iter().sum::<u64>(),
+            queued: in_flight[node.0 as usize].waiting.len() as u64,
+            requests,
+        }
+    }
+
+    /// Returns the state of each node in ID order, including those that are down or join later.
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = (NodeId, NodeSnapshot)> {
+        let ids = (0..self.params.nodes).map(NodeId);
+        ids.map(|node| (node, self.node(node)))
+    }
+
+    /// Returns the component that holds `server`, and the server's index in it.
+    fn locate(&self, server: ServerId) -> (&Servers, u32) {
+        let count = self.params.servers;
+        assert!(server.0 < count, "{server:?} is not one of {count} servers");
+        let shards = columns(self.shards.as_readonly());
+        let servers = &shards[Servers::shard_of(shards, server.0)];
+        (servers, server.0 - servers.first)
+    }
+}
+
+impl View {
+    /// Returns whether the node considers `server` available now: it is known, it is not blocked, and
+    /// its heartbeat is not overdue. The server may still be full, or in truth be down.
+    pub fn is_available(&self, server: ServerId, clock: &Clock) -> bool {
+        let is_in_panic = self.has_waived_reasons();
+        let freshness = if is_in_panic {
+            Freshness::ALL
+        } else {
+            clock.freshness
+        };
+        self.states()[server].heard_quantum >= freshness.oldest_live(clock.now_ns())
+    }
+}
