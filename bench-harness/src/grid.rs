@@ -9,7 +9,7 @@ use crate::measure::GridCell;
 
 /// The axes of a grid as given on the command line. An empty axis takes its [`Defaults`].
 #[derive(Debug, Args)]
-pub struct Grid {
+pub struct AxisArgs {
     /// Numbers of servers. All lists are comma-separated
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..))]
     servers: Vec<u32>,
@@ -35,7 +35,7 @@ pub struct Defaults {
     pub threads: Vec<u32>,
 }
 
-impl Grid {
+impl AxisArgs {
     /// Returns all combinations. Threads vary fastest, so the runs that a speedup compares are
     /// close in time.
     ///

@@ -24,7 +24,7 @@ use sim_core::metrics::memory;
 use sim_core::util::format::{pluralize, unique};
 
 use crate::Failure;
-use crate::grid::{Defaults, Grid};
+use crate::grid::{AxisArgs, Defaults};
 use crate::measure::{GridCell, Measurement};
 use machine::Machine;
 
@@ -52,7 +52,7 @@ pub struct ScaleArgs {
     #[arg(long)]
     quick: bool,
     #[command(flatten)]
-    grid: Grid,
+    grid: AxisArgs,
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help = format!(
         "Runs per cell [default: {MAX_REPEATS}, or fewer once they have taken {CELL_BUDGET_S} s]"
     ))]

@@ -12,13 +12,13 @@ use clap::Args;
 use lbsim_runner::error::io_error;
 
 use crate::Failure;
-use crate::grid::{Defaults, Grid};
+use crate::grid::{AxisArgs, Defaults};
 
 #[derive(Debug, Args)]
 #[command(after_help = format!("Default grid:\n{}", default_grid().options()))]
 pub struct SpeedArgs {
     #[command(flatten)]
-    grid: Grid,
+    grid: AxisArgs,
     /// The servers and the traffic
     #[arg(long, value_enum, default_value_t)]
     workload: Workload,

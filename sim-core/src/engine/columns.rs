@@ -1,7 +1,7 @@
 //! Queries as slices, and splitting these slices over rayon tasks.
 //!
 //! bevy stores each component of a kind of entity as one array, a *column*. Systems work on whole
-//! columns because they address nodes and shards by index.
+//! columns because they address nodes and server ranges by index.
 
 use bevy_ecs::prelude::*;
 use bevy_ecs::query::ContiguousQueryData;
@@ -21,7 +21,7 @@ where
         .expect("all components are stored in tables");
     let table = tables
         .next()
-        .expect("a fleet has at least one shard and one node");
+        .expect("a fleet has at least one range and one node");
     debug_assert!(
         tables.next().is_none(),
         "all entities of a kind have the same components"

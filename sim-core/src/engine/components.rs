@@ -1,6 +1,6 @@
 //! The two kinds of entities and their components.
 //!
-//! A *shard* is a contiguous range of servers, and a *node* is one load balancer. Servers and
+//! A *server range* holds servers with consecutive IDs, and a *node* is one load balancer. Servers and
 //! requests are not entities. They are rows in dense arrays inside these components, because
 //! spawning an entity costs more than simulating a request.
 //!
@@ -11,8 +11,8 @@
 //! | node | [`View`] and [`PolicyState`] | Block a server, with [`View::edit`]. |
 //! | node | [`InFlight`] | Count the node's requests, with [`Fleet::node`]. |
 //! | node | [`Traffic`], [`GossipState`], [`PeerInbox`], [`PeerOutbox`] | Filter a query. Their contents are private. |
-//! | shard | [`Servers`] | Read the true state of a server, with [`Fleet::server`]. |
-//! | shard | [`Heartbeats`], [`Responses`] | Filter a query. Their contents are private. |
+//! | server range | [`Servers`] | Read the true state of a server, with [`Fleet::server`]. |
+//! | server range | [`Heartbeats`], [`Responses`] | Filter a query. Their contents are private. |
 //!
 //! All entities are spawned before the first tick, and Bevy stores each kind in one table, in spawn
 //! order. The row of a node in that table is its ID. A component that only some nodes have would
@@ -40,9 +40,9 @@ pub use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, SimRng};
 use crate::util::time::Nanos;
 
-/// The components of a shard of servers. A single-threaded run has one shard.
+/// The components of a server range. A single-threaded run has only one.
 #[derive(Bundle)]
-pub(crate) struct ShardBundle {
+pub(crate) struct ServerRangeBundle {
     /// The queue, requests in service and latency average of each server.
     pub(crate) servers: Servers,
     /// Responses in transit to the nodes, by tick of arrival.

@@ -30,9 +30,9 @@ pub(super) fn take(world: &mut World) -> Vec<Decision> {
     world.resource_scope(|world, params: Mut<RunParams>| {
         let end_ns = params.ticks.start_ns(params.ticks.tick_of(sent_ns) + 1);
         let (mut loads, mut lowest) = (vec![None; params.servers as usize], None);
-        for mut shard in world.query::<&mut Servers>().iter_mut(world) {
-            let loads = &mut loads[shard.first as usize..];
-            for (server, true_load) in shard.snapshots(&params, end_ns).zip(loads) {
+        for mut range in world.query::<&mut Servers>().iter_mut(world) {
+            let loads = &mut loads[range.first as usize..];
+            for (server, true_load) in range.snapshots(&params, end_ns).zip(loads) {
                 let load = server.active + server.waiting;
                 *true_load = server.up.then_some(load);
                 if server.up && server.lifecycle == Lifecycle::Serving {

@@ -23,7 +23,7 @@ pub struct Fleet<'w, 's> {
     params: Res<'w, RunParams>,
     clock: Res<'w, Clock>,
     statuses: Res<'w, NodeStatuses>,
-    shards: Query<'w, 's, &'static Servers>,
+    ranges: Query<'w, 's, &'static Servers>,
     nodes: Query<'w, 's, (&'static NodeCounters, &'static InFlight)>,
 }
 
@@ -84,8 +84,8 @@ impl Fleet<'_, '_> {
     fn locate(&self, server: ServerId) -> (&Servers, u32) {
         let count = self.params.servers;
         assert!(server.0 < count, "{server:?} is not one of {count} servers");
-        let shards = columns(self.shards.as_readonly());
-        let servers = &shards[Servers::shard_of(shards, server.0)];
+        let ranges = columns(self.ranges.as_readonly());
+        let servers = &ranges[Servers::range_of(ranges, server.0)];
         (servers, server.0 - servers.first)
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! Splitting a run has two costs:
 //!
-//! * **Sharding.** With several shards, each node must merge their responses and route each attempt
-//!   to its shard. This cost is paid for every request, even in ticks that run on one thread.
+//! * **Routing.** With several server ranges, each node must merge their responses and route each attempt
+//!   to its server range. This cost is paid for every request, even in ticks that run on one thread.
 //! * **Synchronization.** Each system forks and joins once per tick, and messages move between the
 //!   caches of the cores.
 //!
-//! A short tick cannot recover these costs. The number of shards is therefore chosen before the
+//! A short tick cannot recover these costs. The number of server ranges is therefore chosen before the
 //! run, from the expected work per tick and not from the number of threads on offer. A run below
 //! the threshold executes exactly as it does with one thread.
 
@@ -25,7 +25,7 @@ pub(crate) const MIN_REQUESTS_PER_THREAD: f64 = 300.0;
 /// The weight of merging one heartbeat into one view, in requests.
 ///
 /// A merge takes a third as long as a request, but fleets with many heartbeats also have many
-/// nodes, and sharding costs more per node. With a weight of one third, 1,900 servers and 100 nodes
+/// nodes, and routing costs more per node. With a weight of one third, 1,900 servers and 100 nodes
 /// used two threads and ran 20% slower.
 const HEARTBEAT_WORK: f64 = 0.1;
 
@@ -39,8 +39,8 @@ const EVENTS_PER_REQUEST: f64 = 2.0;
 /// How many tasks the systems split their work into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Parallelism {
-    /// The number of server shards.
-    pub(crate) shards: usize,
+    /// The number of server ranges.
+    pub(crate) ranges: usize,
     /// The number of tasks that process nodes. It is at most the number of nodes.
     pub(crate) workers: usize,
     /// After a tick with fewer request events, the systems stay on the calling thread.
@@ -51,7 +51,7 @@ pub(crate) struct Parallelism {
 impl Parallelism {
     /// Everything runs on the calling thread.
     pub(crate) const SINGLE_THREAD: Self = Self {
-        shards: 1,
+        ranges: 1,
         workers: 1,
         min_events: 0,
         is_busy: true,
@@ -82,7 +82,7 @@ impl Parallelism {
         // Traffic can pause. A tick forks only if it has enough work for two threads to break even.
         let min_requests = (MIN_REQUESTS_PER_THREAD - heartbeat_work).max(0.0) / request_weight;
         Self {
-            shards: threads,
+            ranges: threads,
             workers: threads.min(nodes as usize),
             min_events: (min_requests * EVENTS_PER_REQUEST) as u64,
             is_busy: true,
@@ -94,7 +94,7 @@ impl Parallelism {
     pub(crate) fn forced(params: &RunParams, threads: usize) -> Self {
         let threads = threads.max(1);
         Self {
-            shards: threads,
+            ranges: threads,
             workers: threads.min(params.nodes as usize),
             ..Self::SINGLE_THREAD
         }
@@ -102,12 +102,12 @@ impl Parallelism {
 
     /// Whether any tick of the run can use more than one thread.
     pub(crate) const fn is_multithreaded(&self) -> bool {
-        self.shards > 1
+        self.ranges > 1
     }
 
-    /// The number of tasks for a loop over shards in the current tick.
-    pub(crate) const fn shard_tasks(&self) -> usize {
-        if self.is_busy { self.shards } else { 1 }
+    /// The number of tasks for a loop over server ranges in the current tick.
+    pub(crate) const fn range_tasks(&self) -> usize {
+        if self.is_busy { self.ranges } else { 1 }
     }
 
     /// The number of tasks for a loop over nodes in the current tick.
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_thread_is_added_for_each_multiple_of_the_threshold() {
-        for (requests, heartbeats, nodes, max_threads, shards, workers) in [
+        for (requests, heartbeats, nodes, max_threads, ranges, workers) in [
             (599.0, 0.0, 8, 16, 1, 1),
             (600.0, 0.0, 8, 16, 2, 2),
             (899.0, 0.0, 8, 16, 2, 2),
@@ -147,7 +147,7 @@ mod tests {
         ] {
             let plan = Parallelism::for_load(requests, heartbeats, nodes, max_threads);
             let case = (requests, heartbeats, nodes, max_threads);
-            assert_eq!((plan.shards, plan.workers), (shards, workers), "{case:?}");
+            assert_eq!((plan.ranges, plan.workers), (ranges, workers), "{case:?}");
         }
     }
 
@@ -155,9 +155,9 @@ mod tests {
     fn quiet_ticks_stay_on_one_thread() {
         let mut plan = Parallelism::for_load(1_200.0, 0.0, 2, 4);
         plan.record_tick(599);
-        assert_eq!((plan.shard_tasks(), plan.node_tasks()), (1, 1));
+        assert_eq!((plan.range_tasks(), plan.node_tasks()), (1, 1));
         plan.record_tick(600);
-        assert_eq!((plan.shard_tasks(), plan.node_tasks()), (4, 2));
+        assert_eq!((plan.range_tasks(), plan.node_tasks()), (4, 2));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::{LatencyEwma, ServeContext, ServerSnapshot, ServiceTotals, window_ove
 /// Up to this many servers fit in the L2 cache, so prefetching would only add instructions.
 const MAX_SERVERS_WITHOUT_PREFETCH: usize = 2_048;
 
-/// The servers of one shard in the FIFO model.
+/// The servers of one range in the FIFO model.
 #[derive(Debug)]
 pub(crate) struct FifoServers {
     pub(super) servers: Vec<FifoServer>,

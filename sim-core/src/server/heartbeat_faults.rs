@@ -13,15 +13,15 @@ use crate::util::ids::ServerId;
 use crate::util::rng::{Purpose, RngExt, SimRng};
 use crate::util::time::Nanos;
 
-/// The heartbeat faults of the servers in one shard.
+/// The heartbeat faults of the servers in one range.
 #[derive(Debug, Default)]
-pub(crate) struct ShardHeartbeatFaults {
+pub(crate) struct RangeHeartbeatFaults {
     /// Index of the next change in the fault schedule.
     next: usize,
     by_server: BTreeMap<u32, HeartbeatFaults>,
 }
 
-impl ShardHeartbeatFaults {
+impl RangeHeartbeatFaults {
     /// Applies the scheduled changes up to and including `quantum` to the servers `first..end`.
     pub(crate) fn advance(&mut self, params: &RunParams, quantum: u64, first: u32, end: u32) {
         while let Some(planned) = params.plan.heartbeats.get(self.next)

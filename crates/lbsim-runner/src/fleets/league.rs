@@ -7,7 +7,7 @@ use std::ops::Range;
 use serde::Serialize;
 use sim_core::util::format::unique;
 
-use crate::fleets::score::{Comparison, NEAR_RATIO, Score, is_near_best_without_messages};
+use crate::fleets::score::{Comparison, NEAR_RATIO, PolicyScore, is_near_best_without_messages};
 use crate::fleets::{REPORTING_SEEDS, TUNING_SEEDS};
 
 /// The number of fleets that [`League::worst_fleets`] names.
@@ -17,7 +17,7 @@ const WORST_FLEETS: usize = 3;
 #[derive(Clone, Debug, Default)]
 pub struct League {
     /// The scores of each fleet, by its seed.
-    pub fleets: BTreeMap<u32, Vec<Score>>,
+    pub fleets: BTreeMap<u32, Vec<PolicyScore>>,
 }
 
 /// One row of the league table.
@@ -59,9 +59,9 @@ pub struct Loss<'l> {
     /// The seed of the fleet.
     pub seed: u32,
     /// The policy's score.
-    pub score: &'l Score,
+    pub score: &'l PolicyScore,
     /// The score of the policy that does best in `measure`.
-    pub best: &'l Score,
+    pub best: &'l PolicyScore,
     /// What the policy loses in.
     pub measure: Measure,
 }
@@ -78,7 +78,7 @@ pub enum Measure {
 
 impl League {
     /// Adds a score. A second one of the same policy in the same fleet is ignored.
-    pub fn add(&mut self, seed: u32, score: Score) {
+    pub fn add(&mut self, seed: u32, score: PolicyScore) {
         let scores = self.fleets.entry(seed).or_default();
         if scores.iter().all(|other| other.policy != score.policy) {
             scores.push(score);
@@ -119,18 +119,24 @@ impl League {
     fn standing<'l>(&'l self, policy: &'l str) -> Standing<'l> {
         let comparisons = self.comparisons(policy);
         let all = || comparisons.iter().map(|(_, comparison)| comparison);
-        let messages: f64 = all().map(|it| it.score.messages_per_request).sum();
+        let messages: f64 = all()
+            .map(|comparison| comparison.score.messages_per_request)
+            .sum();
         Standing {
             policy,
             fleets: comparisons.len(),
-            near_best: all().filter(|it| it.is_near_best()).count(),
+            near_best: all().filter(|comparison| comparison.is_near_best()).count(),
             near_best_without_messages: comparisons
                 .iter()
-                .filter(|(seed, it)| is_near_best_without_messages(it.score, &self.fleets[seed]))
+                .filter(|(seed, comparison)| {
+                    is_near_best_without_messages(comparison.score, &self.fleets[seed])
+                })
                 .count(),
             worst_p99_ratio: all().filter_map(Comparison::p99_ratio).reduce(f64::max),
-            more_errors: all().filter(|it| it.has_more_errors()).count(),
-            harmed: all().filter(|it| it.is_harmed).count(),
+            more_errors: all()
+                .filter(|comparison| comparison.has_more_errors())
+                .count(),
+            harmed: all().filter(|comparison| comparison.is_harmed).count(),
             messages_per_request: messages / comparisons.len() as f64,
         }
     }

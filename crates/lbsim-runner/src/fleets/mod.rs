@@ -1,6 +1,6 @@
 //! A benchmark for load balancing policies, which `lbsim sweep fleets` runs.
 //!
-//! [`generate`] turns a seed into a scenario file. A [`Score`](score::Score) is the result of one
+//! [`generate`] turns a seed into a scenario file. A [`PolicyScore`](score::PolicyScore) is the result of one
 //! policy in one fleet, and a [`League`](league::League) ranks the policies over all fleets. This
 //! module simulates nothing.
 

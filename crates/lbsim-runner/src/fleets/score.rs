@@ -32,14 +32,14 @@ pub const HARM_FACTOR: f64 = 1.25;
 const HARM_ERROR_MARGIN: f64 = 0.002;
 
 /// A `slow` fault with this service time stands for servers that respond without doing the work,
-/// for example with an empty 200. Load balancers see a success, but a [`Score`] counts an error.
+/// for example with an empty 200. Load balancers see a success, but a [`PolicyScore`] counts an error.
 pub(crate) const NO_WORK_NS: Nanos = MILLISECOND / 5;
 /// With such a fault, a response is wrong if it takes no longer than this, with the round trip.
 const MAX_WRONG_LATENCY_NS: Nanos = 3 * MILLISECOND;
 
 /// The result of one policy in one fleet, over all replications.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Score {
+pub struct PolicyScore {
     /// The label of the policy.
     pub policy: String,
     /// The p99 latency. Timeouts count, and other errors do not. Infinite if no request counts.
@@ -51,7 +51,7 @@ pub struct Score {
     pub messages_per_request: f64,
 }
 
-impl Score {
+impl PolicyScore {
     /// Scores the runs of a policy in `scenario`. Without a run, every request counts as an error.
     pub fn new(policy: &str, scenario: &Scenario, runs: &[&RunMetrics]) -> Self {
         let mean = |id: MetricId| {
@@ -99,12 +99,12 @@ pub(crate) fn has_wrong_responses(scenario: &Scenario) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Comparison<'s> {
     /// The score of the policy.
-    pub score: &'s Score,
+    pub score: &'s PolicyScore,
     /// The other policy with the lowest p99, among those that serve as many requests. Failing
     /// requests is an easy way to a low latency. `None` if all others have more errors.
-    pub fastest: Option<&'s Score>,
+    pub fastest: Option<&'s PolicyScore>,
     /// The other policy with the lowest error rate.
-    pub most_reliable: &'s Score,
+    pub most_reliable: &'s PolicyScore,
     /// Whether the policy is clearly worse than [`HARM_BASELINE`]: it has more errors, or a higher
     /// p99 without fewer errors. False if the baseline was not simulated.
     pub is_harmed: bool,
@@ -115,11 +115,12 @@ impl<'s> Comparison<'s> {
     ///
     /// # Panics
     /// If there is no other policy.
-    pub fn new(score: &'s Score, scores: &'s [Score]) -> Self {
+    pub fn new(score: &'s PolicyScore, scores: &'s [PolicyScore]) -> Self {
         let others = || scores.iter().filter(|other| other.policy != score.policy);
-        let fails_more =
-            |a: &Score, b: &Score| a.error_rate > HARM_FACTOR * b.error_rate + HARM_ERROR_MARGIN;
-        let is_worse_than = |baseline: &Score| {
+        let fails_more = |a: &PolicyScore, b: &PolicyScore| {
+            a.error_rate > HARM_FACTOR * b.error_rate + HARM_ERROR_MARGIN
+        };
+        let is_worse_than = |baseline: &PolicyScore| {
             let is_slower = score.p99_ms > HARM_FACTOR * baseline.p99_ms;
             fails_more(score, baseline) || (is_slower && !fails_more(baseline, score))
         };
@@ -155,7 +156,7 @@ impl<'s> Comparison<'s> {
 
 /// Returns whether `score` is within 10% of the best of the other `scores` whose policies send no
 /// messages. It is if there is none.
-pub fn is_near_best_without_messages(score: &Score, scores: &[Score]) -> bool {
+pub fn is_near_best_without_messages(score: &PolicyScore, scores: &[PolicyScore]) -> bool {
     let mut rivals = scores.to_vec();
     rivals.retain(|other| other.policy != score.policy && other.messages_per_request == 0.0);
     rivals.is_empty() || Comparison::new(score, &rivals).is_near_best()
@@ -165,8 +166,8 @@ pub fn is_near_best_without_messages(score: &Score, scores: &[Score]) -> bool {
 pub(crate) mod tests {
     use super::*;
 
-    pub(crate) fn score(policy: &str, p99_ms: f64, error_rate: f64) -> Score {
-        Score {
+    pub(crate) fn score(policy: &str, p99_ms: f64, error_rate: f64) -> PolicyScore {
+        PolicyScore {
             policy: policy.to_owned(),
             p99_ms,
             error_rate,
@@ -175,7 +176,7 @@ pub(crate) mod tests {
     }
 
     /// Returns the scores of a fleet. The first is that of the policy under test.
-    fn fleet(p99_ms: f64, error_rate: f64) -> [Score; 4] {
+    fn fleet(p99_ms: f64, error_rate: f64) -> [PolicyScore; 4] {
         [
             score("mine", p99_ms, error_rate),
             score("random", 40.0, 0.01),

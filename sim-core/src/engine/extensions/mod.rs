@@ -131,7 +131,7 @@ fn prepare(schedule: &mut Schedule) {
 fn mark_changed(
     mut nodes: Query<(&mut View, &mut PolicyState, &mut Traffic, &mut InFlight)>,
     mut peers: Query<(&mut GossipState, &mut PeerInbox, &mut PeerOutbox)>,
-    mut shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
+    mut ranges: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
 ) {
     for (mut view, mut policy, mut traffic, mut in_flight) in &mut nodes {
         view.set_changed();
@@ -144,7 +144,7 @@ fn mark_changed(
         inbox.set_changed();
         outbox.set_changed();
     }
-    for (mut servers, mut responses, mut heartbeats) in &mut shards {
+    for (mut servers, mut responses, mut heartbeats) in &mut ranges {
         servers.set_changed();
         responses.set_changed();
         heartbeats.set_changed();
@@ -165,7 +165,8 @@ fn request_control_step(added: Res<AddedSystems>, views: Query<&View>, mut clock
     }
 }
 
-/// The shards and the nodes as they were spawned. The engine needs each kind in one table, in that order.
+/// The server ranges and the nodes as they were spawned. The engine needs each kind in one table,
+/// in that order.
 #[derive(Resource, Debug)]
 pub(super) struct Layout([EntityKind; 2]);
 
@@ -180,7 +181,7 @@ struct EntityKind {
 impl FromWorld for Layout {
     fn from_world(world: &mut World) -> Self {
         Self([
-            EntityKind::new::<With<Servers>>(world, "shard"),
+            EntityKind::new::<With<Servers>>(world, "server range"),
             EntityKind::new::<With<View>>(world, "node"),
         ])
     }
@@ -205,7 +206,7 @@ impl EntityKind {
     }
 }
 
-/// Panics with advice if the engine can no longer find a node or a shard by its row.
+/// Panics with advice if the engine can no longer find a node or a server range by its row.
 pub(super) fn check_layout(world: &World) {
     for kind in &world.resource::<Layout>().0 {
         let EntityKind { name, entities, .. } = kind;

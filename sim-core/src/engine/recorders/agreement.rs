@@ -45,7 +45,7 @@ impl Agreement {
     pub(crate) fn expect(&mut self, change: MembershipChange) {
         self.ended.extend(
             self.pending
-                .extract_if(.., |it| it.change.node == change.node),
+                .extract_if(.., |progress| progress.change.node == change.node),
         );
         self.pending.push(Progress {
             change,
@@ -63,7 +63,8 @@ impl Agreement {
         statuses: &NodeStatuses,
         nodes: &[ClusterView],
     ) {
-        let is_forming = |pending: &[Progress]| pending.iter().any(|it| it.change.is_initial);
+        let is_forming =
+            |pending: &[Progress]| pending.iter().any(|progress| progress.change.is_initial);
         let was_forming = is_forming(&self.pending);
         for Progress {
             change,
@@ -85,8 +86,10 @@ impl Agreement {
             }
             *known_ns = (*observer == params.nodes).then_some(elapsed_ns);
         }
-        self.ended
-            .extend(self.pending.extract_if(.., |it| it.known_ns.is_some()));
+        self.ended.extend(
+            self.pending
+                .extract_if(.., |progress| progress.known_ns.is_some()),
+        );
         if was_forming && !is_forming(&self.pending) {
             self.formed_ns = Some(quantum * params.ticks.quantum_ns);
         }
@@ -155,7 +158,7 @@ impl Agreement {
             first_ns,
             known_ns,
             ..
-        } in all.filter(|it| !it.change.is_initial)
+        } in all.filter(|progress| !progress.change.is_initial)
         {
             if let Some(known_ns) = known_ns {
                 result.changes_known += 1;

@@ -66,7 +66,7 @@ impl ClusterRecorder {
         params: &RunParams,
         quantum: u64,
         (links, statuses): (&Links, &NodeStatuses),
-        shards: &[Heartbeats],
+        ranges: &[Heartbeats],
         inboxes: &[PeerInbox],
     ) {
         let nodes = self.failed.len() as u32;
@@ -83,11 +83,11 @@ impl ClusterRecorder {
                 });
             }
         };
-        for shard in shards {
-            for heartbeat in &shard.to_all.due {
+        for range in ranges {
+            for heartbeat in &range.to_all.due {
                 (0..nodes).for_each(|node| record_heartbeat(node, heartbeat));
             }
-            for (node, heartbeat) in &shard.to_one.due {
+            for (node, heartbeat) in &range.to_one.due {
                 record_heartbeat(*node, heartbeat);
             }
         }

@@ -53,25 +53,25 @@ impl FrameRecorder {
         params: &RunParams,
         now_ns: Nanos,
         latencies: &CoarseHistogram,
-        shards: &mut [Servers],
+        ranges: &mut [Servers],
         (views, in_flight, counters): (&[View], &[InFlight], &[NodeCounters]),
         sent: &[(u32, Nanos)],
     ) -> Frame {
         let mut servers = Vec::with_capacity(self.arrivals.len());
-        for shard in shards {
-            for index in 0..shard.len {
+        for range in ranges {
+            for index in 0..range.len {
                 let ServerSnapshot {
                     active, waiting, ..
-                } = shard.snapshot(params, index, now_ns);
-                let condition = shard.condition(index as usize);
-                let server = ServerId(shard.first + index);
+                } = range.snapshot(params, index, now_ns);
+                let condition = range.condition(index as usize);
+                let server = ServerId(range.first + index);
                 let in_flight_at_nodes = || {
                     views
                         .iter()
                         .map(|view| view.states()[server].local_in_flight)
                         .sum()
                 };
-                let arrivals = shard.arrivals(index as usize);
+                let arrivals = range.arrivals(index as usize);
                 let before = std::mem::replace(&mut self.arrivals[server.index()], arrivals);
                 servers.push(ServerFrame {
                     active,

@@ -1,33 +1,34 @@
 //! The completion system: servers admit, queue and complete attempts.
 //!
 //! An *attempt* is one try of a request at one server. Each server processes its attempts in the
-//! order of time, node and attempt number, which is the same for any number of shards and threads.
+//! order of time, node and attempt number, which is the same for any number of server ranges and threads.
 
 use super::prelude::*;
 use crate::node::counters::WorkerBuffers;
 
 /// Delivers the attempts that arrive in this tick to their servers, runs the servers to the end of
-/// the tick, and hands the responses that arrive now to [`super::selection`]. Parallel over shards.
+/// the tick, and hands the responses that arrive now to [`super::selection`]. Parallel over server
+/// ranges.
 pub(crate) fn completion(
     params: Res<RunParams>,
     mut clock: ResMut<Clock>,
     links: Res<Links>,
     mut workers: ResMut<Workers>,
-    shards: Query<(&mut Servers, &mut Responses)>,
+    ranges: Query<(&mut Servers, &mut Responses)>,
 ) {
     for worker in &mut workers.0 {
-        for outbox in &mut worker.outbox.by_shard {
+        for outbox in &mut worker.outbox.by_range {
             outbox.advance(clock.tick);
         }
     }
-    let (servers, responses) = columns(shards);
-    let shards = (&mut *servers, &mut *responses);
+    let (servers, responses) = columns(ranges);
+    let ranges = (&mut *servers, &mut *responses);
     for_each_row(
-        clock.parallelism.shard_tasks(),
-        shards,
-        |shard, (servers, responses)| {
+        clock.parallelism.range_tasks(),
+        ranges,
+        |range, (servers, responses)| {
             responses.open(&params.ticks, clock.tick);
-            fill_inbox(servers, shard, clock.tick, &workers.0, &links);
+            fill_inbox(servers, range, clock.tick, &workers.0, &links);
             servers.serve(&params, clock.tick, responses);
         },
     );
@@ -43,11 +44,11 @@ pub(crate) fn completion(
     }
 }
 
-/// Copies the messages that reach `shard` in `tick` from the outboxes of all workers, and drops
+/// Copies the messages that reach `range` in `tick` from the outboxes of all workers, and drops
 /// those that a partition blocks.
 fn fill_inbox(
     servers: &mut Servers,
-    shard: usize,
+    range: usize,
     tick: u64,
     workers: &[WorkerBuffers],
     links: &Links,
@@ -60,7 +61,7 @@ fn fill_inbox(
     inbox.clear();
     for block in workers
         .iter()
-        .flat_map(|worker| worker.outbox.by_shard[shard].slices(tick))
+        .flat_map(|worker| worker.outbox.by_range[range].slices(tick))
     {
         inbox.extend_from_slice(block);
     }

@@ -14,12 +14,12 @@ pub(crate) fn message_sampling(
     links: Res<Links>,
     statuses: Res<NodeStatuses>,
     mut recorders: ResMut<Recorders>,
-    shards: Query<&Heartbeats>,
+    ranges: Query<&Heartbeats>,
     nodes: Query<&PeerInbox>,
 ) {
     if let Some(cluster) = &mut recorders.cluster {
-        let shards = columns(shards);
+        let ranges = columns(ranges);
         let nodes = columns(nodes);
-        cluster.observe(&params, clock.quantum, (&links, &statuses), shards, nodes);
+        cluster.observe(&params, clock.quantum, (&links, &statuses), ranges, nodes);
     }
 }

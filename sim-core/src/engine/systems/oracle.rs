@@ -24,14 +24,14 @@ pub(crate) fn oracle(
     params: Res<RunParams>,
     mut clock: ResMut<Clock>,
     mut state: ResMut<OracleState>,
-    shards: Query<&mut Servers>,
+    ranges: Query<&mut Servers>,
     nodes: Query<(&mut View, &mut PolicyState)>,
 ) {
     let params = &*params;
     let now_ns = clock.now_ns();
-    let snapshots = columns(shards)
+    let snapshots = columns(ranges)
         .iter_mut()
-        .flat_map(|shard| shard.snapshots(params, now_ns));
+        .flat_map(|range| range.snapshots(params, now_ns));
     let previous = std::mem::replace(&mut state.0, snapshots.collect());
     let servers = || (0..).map(ServerId).zip(&state.0);
     let to_heartbeat = |(server, snapshot): (ServerId, &ServerSnapshot)| {

@@ -15,12 +15,12 @@ pub(crate) fn registry(
     statuses: Res<NodeStatuses>,
     mut registry: ResMut<Registry>,
     mut recorders: ResMut<Recorders>,
-    shards: Query<&Heartbeats>,
+    ranges: Query<&Heartbeats>,
     nodes: Query<(&mut View, &mut PolicyState, &mut NodeCounters)>,
 ) {
     let params = &*params;
     let quantum = clock.quantum;
-    let arrived = columns(shards).iter().flat_map(|shard| &shard.to_one.due);
+    let arrived = columns(ranges).iter().flat_map(|range| &range.to_one.due);
     let heartbeats = arrived.map(|&(_, heartbeat)| heartbeat).collect();
     recorders.registry_heartbeats += registry.advance(params, quantum, heartbeats);
     let (views, policy_states, counters) = columns(nodes);

@@ -12,9 +12,9 @@ pub(crate) fn server_faults(
     params: Res<RunParams>,
     mut clock: ResMut<Clock>,
     mut faults: ResMut<ServerFaults>,
-    shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
+    ranges: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
 ) {
-    let (shards, responses, heartbeats) = columns(shards);
+    let (ranges, responses, heartbeats) = columns(ranges);
     let params = &*params;
     let quantum = clock.quantum;
     let next_change = &mut faults.next_change;
@@ -23,7 +23,7 @@ pub(crate) fn server_faults(
     while let Some(fault) = params.plan.servers.get(*next_change)
         && fault.quantum <= quantum
     {
-        for (shard, servers) in shards.iter_mut().enumerate() {
+        for (range, servers) in ranges.iter_mut().enumerate() {
             let first = servers.first;
             let end = servers.first + servers.len;
             for id in fault.first.max(first)..fault.end.min(end) {
@@ -32,9 +32,9 @@ pub(crate) fn server_faults(
                     id - first,
                     now_ns,
                     fault.change,
-                    &mut responses[shard],
+                    &mut responses[range],
                 ) {
-                    heartbeats[shard].resume(params, id - first, quantum);
+                    heartbeats[range].resume(params, id - first, quantum);
                 }
             }
         }

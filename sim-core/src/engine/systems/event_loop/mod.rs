@@ -84,7 +84,7 @@ pub(crate) struct EventLoopParams<'w, 's> {
     workers: ResMut<'w, Workers>,
     links: Res<'w, Links>,
     cookies: Res<'w, LastServers>,
-    shards: Query<'w, 's, (&'static mut Servers, &'static mut Responses)>,
+    ranges: Query<'w, 's, (&'static mut Servers, &'static mut Responses)>,
     nodes: Query<'w, 's, NodeData>,
 }
 
@@ -100,7 +100,7 @@ struct EventLoopFleet<'w> {
     workers: &'w mut Workers,
     links: &'w Links,
     cookies: &'w LastServers,
-    /// The servers, in a single shard.
+    /// The servers, in a single server range.
     servers: &'w mut [Servers],
     responses: &'w mut [Responses],
     /// The components of the nodes.
@@ -111,7 +111,7 @@ impl<'w> EventLoopFleet<'w> {
     /// Unwraps the system parameters.
     #[inline]
     fn new(fetched: EventLoopParams<'w, '_>) -> Self {
-        let (servers, responses) = columns(fetched.shards);
+        let (servers, responses) = columns(fetched.ranges);
         Self {
             params: fetched.params.into_inner(),
             clock: fetched.clock.into_inner(),

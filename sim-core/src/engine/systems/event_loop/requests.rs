@@ -60,7 +60,7 @@ impl EventLoopFleet<'_> {
             let mut server_event_ns = time_of(servers.next_offset_ns());
             let mut response_ns = next_response_ns(responses);
             loop {
-                let outbox = &mut worker.outbox.by_shard[0];
+                let outbox = &mut worker.outbox.by_range[0];
                 let attempt_ns = time_of(outbox.first(Dispatch::precedes).map(|a| a.offset_ns));
                 let server_ns = attempt_ns.min(server_event_ns);
                 let signal_ns = if HAS_SIGNALS {
@@ -126,7 +126,7 @@ impl EventLoopFleet<'_> {
             if end_ns >= until_ns {
                 return;
             }
-            worker.outbox.by_shard[0].open(state.next_slot);
+            worker.outbox.by_range[0].open(state.next_slot);
             servers.open_tick(state.next_slot);
             responses.open_for_event_loop(state.next_slot);
             state.next_slot += 1;

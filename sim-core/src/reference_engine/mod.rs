@@ -53,7 +53,7 @@ use crate::util::period::Polls;
 use crate::util::time::Nanos;
 
 /// The simulation state of a run.
-struct Reference<'a> {
+struct ReferenceEngine<'a> {
     params: &'a RunParams,
     events: Events,
     servers: Vec<Server<'a>>,
@@ -83,17 +83,17 @@ struct Reference<'a> {
 /// Runs the first policy of `scenario`. `trace` holds the arrivals if the scenario replays a trace.
 fn simulate(scenario: &Scenario, trace: &[TraceRecord]) -> RunResult {
     let params = RunParams::new(scenario, 0, 0);
-    let mut reference = new_fleet(&params, scenario, trace);
+    let mut engine = new_fleet(&params, scenario, trace);
     let quantum_ns = params.ticks.quantum_ns;
     let mut quantum = 0;
-    while !reference.is_over(quantum * quantum_ns) {
-        reference.control_step(quantum, quantum * quantum_ns);
+    while !engine.is_over(quantum * quantum_ns) {
+        engine.control_step(quantum, quantum * quantum_ns);
         quantum += 1;
-        while let Some(event) = reference.events.take_before(quantum * quantum_ns) {
-            reference.handle(event);
+        while let Some(event) = engine.events.take_before(quantum * quantum_ns) {
+            engine.handle(event);
         }
     }
-    reference.finish(quantum * quantum_ns)
+    engine.finish(quantum * quantum_ns)
 }
 
 /// Creates a fleet and schedules its first arrivals.
@@ -101,10 +101,10 @@ fn new_fleet<'a>(
     params: &'a RunParams,
     scenario: &Scenario,
     trace: &[TraceRecord],
-) -> Reference<'a> {
+) -> ReferenceEngine<'a> {
     let statuses = NodeStatuses::new(params);
     let node = |id| Node::new(params, &scenario.workload.arrivals, NodeId(id), &statuses);
-    let mut reference = Reference {
+    let mut engine = ReferenceEngine {
         params,
         events: Events::default(),
         servers: (0..params.servers)
@@ -133,7 +133,7 @@ fn new_fleet<'a>(
         LastServers::default(),
         scenario.mean_arrival_rate(scenario.duration_ns),
     );
-    for node in &mut reference.nodes {
+    for node in &mut engine.nodes {
         if let Some(sessions) = &mut node.sessions {
             sessions.bind_earlier_sessions(
                 params,
@@ -143,9 +143,9 @@ fn new_fleet<'a>(
             );
         }
     }
-    for node in &mut reference.nodes {
+    for node in &mut engine.nodes {
         node.cookies.clone_from(&cookies);
-        node.cluster.subscribe(&mut reference.subscriptions);
+        node.cluster.subscribe(&mut engine.subscriptions);
     }
     for (index, record) in (0..).zip(trace) {
         let node = params.split.node_for(index, record.at_ns);
@@ -153,13 +153,13 @@ fn new_fleet<'a>(
             node,
             record: Some(*record),
         };
-        reference.events.add(record.at_ns, arrival);
+        engine.events.add(record.at_ns, arrival);
     }
-    (0..params.nodes).for_each(|node| reference.schedule_arrival(node));
-    reference
+    (0..params.nodes).for_each(|node| engine.schedule_arrival(node));
+    engine
 }
 
-impl Reference<'_> {
+impl ReferenceEngine<'_> {
     /// Returns true if the window has closed and either all measured requests have ended or the
     /// time limit is reached.
     fn is_over(&self, at_ns: Nanos) -> bool {

@@ -392,7 +392,7 @@ impl<'a> Node<'a> {
             .params
             .limits
             .as_ref()
-            .and_then(|it| it[server.index()])
+            .and_then(|by_server| by_server[server.index()])
         {
             Some(limit) => limit.saturating_sub(state.local_in_flight),
             None => u32::from(state.capacity).saturating_sub(self.view.load(state)),
@@ -502,11 +502,14 @@ impl<'a> Node<'a> {
 
     /// Returns the position of the oldest queued request that can make progress.
     fn next_to_serve(&self, full_selections: u32, at_ns: Nanos) -> Option<usize> {
-        let mut servers = self.waiting.iter().map(|(_, it)| it.awaited_server);
+        let mut servers = self
+            .waiting
+            .iter()
+            .map(|(_, request)| request.awaited_server);
         let connections = self.requests.len() + servers.clone().flatten().count();
         let can_select = full_selections < MAX_FULL_SELECTIONS
             && !self.params.health.connections_exhausted(connections);
-        servers.position(|server| server.map_or(can_select, |it| !self.is_busy(it, at_ns)))
+        servers.position(|server| server.map_or(can_select, |server| !self.is_busy(server, at_ns)))
     }
 
     /// Adds the node's counters and unfinished requests to `result`.
