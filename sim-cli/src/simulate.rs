@@ -24,13 +24,15 @@ pub fn store_error(error: StoreError) -> CliError {
 
 /// Opens the results directory `out`. The caller keeps the lock until it has written all files.
 pub fn open_results(out: &Path, plan: &Plan, access: Access) -> Result<Lock, CliError> {
-    let on_wait = || {
-        print_status(format_args!(
-            "Waiting for another command that uses `{}`.",
-            out.display()
-        ));
-    };
-    results_dir::open(out, plan, access, on_wait).map_err(store_error)
+    results_dir::open(out, plan, access, || announce_wait(out)).map_err(store_error)
+}
+
+/// Says that another command has locked the results `directory`.
+pub fn announce_wait(directory: &Path) {
+    print_status(format_args!(
+        "Waiting for another command that uses `{}`.",
+        directory.display()
+    ));
 }
 
 /// Executes a task, and shows its progress unless `is_quiet` is set. Fails if a signal stops it.

@@ -71,6 +71,8 @@ impl Sorted {
         };
         let mut reader = file.read()?;
         let mut requests = Vec::new();
+        // It tells the replay that the file goes on after the window.
+        let mut after_window = None;
         while let Some((at_ns, record)) = reader.next()? {
             let after_ns = at_ns.abs_diff(first_ns);
             if config
@@ -78,11 +80,14 @@ impl Sorted {
                 .is_none_or(|(from, to)| (from..to).contains(&after_ns))
             {
                 requests.push((at_ns, record));
+            } else if config.window_ns.is_some_and(|(_, to)| after_ns >= to) {
+                after_window = Some((at_ns, record));
             }
             if requests.len() > MAX_SORTED {
                 return Err(too_many);
             }
         }
+        requests.extend(after_window);
         requests.sort_by_key(|(at_ns, _)| *at_ns);
         let first_ns = requests
             .first()

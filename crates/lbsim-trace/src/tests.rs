@@ -269,7 +269,7 @@ fn unusable_files_are_rejected() {
         (
             "when,work\n",
             csv(),
-            "shop.csv: no field `at` with values was found",
+            "shop.csv: the first lines have no field `at`",
         ),
         (
             "at,work,user\n5,1,a\n",
@@ -310,6 +310,20 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
         read(text, &config, 5).times,
         [0, 2, 3, 5, 6].map(|s| s * SECOND)
     );
+    // A window ends with the file at the latest, whether that is sorted or not.
+    for (text, to_s, third_s) in [
+        ("0.0\n1\n", 100, 2),
+        ("1.0\n0\n", 100, 2),
+        ("1.0\n0\n9\n", 5, 5),
+    ] {
+        let config = TraceConfig {
+            repeat: true,
+            window_ns: Some((0, to_s * SECOND)),
+            ..detected()
+        };
+        let times = read(format!("t_s\n{text}").as_bytes(), &config, 3).times;
+        assert_eq!(times, [0, SECOND, third_s * SECOND], "{text}");
+    }
     let single = read(
         b"at,work,user\n5,1,a\n",
         &TraceConfig {

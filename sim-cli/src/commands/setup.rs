@@ -8,6 +8,7 @@ use lbsim_report::analysis::scenario::{is_sweep, with_trace_statistics};
 use lbsim_report::error::CliError;
 use lbsim_report::format::errors::option_error;
 use lbsim_report::format::{style, wrap};
+use lbsim_runner::digest::digest;
 use lbsim_runner::execute::Job;
 use lbsim_runner::files;
 use lbsim_runner::results::Inputs;
@@ -90,7 +91,7 @@ impl Setup {
     fn try_plan(&self) -> Result<Plan, PlanErrors> {
         let ScenarioInput { file, text, .. } = &self.input;
         let mut inputs = Inputs {
-            source: identify(file),
+            source: identify(file, text),
             changes: self.changes.clone(),
             ..Inputs::default()
         };
@@ -231,7 +232,11 @@ impl Setup {
 }
 
 /// Returns the same path for all spellings of `file`. It survives a move of the working directory.
-fn identify(file: &Path) -> String {
+/// Standard input is identified by its `text`.
+fn identify(file: &Path, text: &str) -> String {
+    if file == Path::new("-") {
+        return digest(text.as_bytes());
+    }
     let (Ok(path), Ok(directory)) = (file.canonicalize(), Path::new(".").canonicalize()) else {
         return file.display().to_string();
     };

@@ -39,8 +39,7 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
             trace_end_ns: mismatch.trace_end_ns,
             length_ns: mismatch.stated_ns,
         });
-    }
-    if let Some(mismatch) = results.effects.duration_after_trace {
+    } else if let Some(mismatch) = results.effects.duration_after_trace {
         warnings.push(Warning::TraceEndsEarly {
             trace_end_ns: mismatch.trace_end_ns,
             duration_ns: mismatch.stated_ns,

@@ -75,7 +75,7 @@ impl fmt::Display for BadLine {
             Self::InvalidValue { field, expected } => {
                 let expected = match expected {
                     ValueKind::Status => "status code",
-                    ValueKind::Time => "time",
+                    ValueKind::Time => "time, such as a number or 2026-11-24T10:00:00Z",
                 };
                 write!(f, "the value of field `{field}` is not a valid {expected}")
             }

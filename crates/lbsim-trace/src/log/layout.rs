@@ -1,7 +1,7 @@
 //! Reports how a file is read, so that its user can check that.
 
 use serde::{Deserialize, Serialize};
-use sim_core::model::trace::{Stamp, TRACE_KEY};
+use sim_core::model::trace::Stamp;
 use sim_core::util::time::Nanos;
 
 use super::structured::{CLIENT, PATH};
@@ -41,7 +41,10 @@ impl LogFormat {
     /// Returns the fields and units that are used.
     pub fn layout(&self) -> Layout {
         let used = |field: &Field| UsedField {
-            name: field.name.clone(),
+            name: match field.inner {
+                Some((first, end)) => format!("{}/{first}-{end}", field.name),
+                None => field.name.clone(),
+            },
             is_position: self.syntax == Syntax::Text && field.name == field.number.to_string(),
             unit_ns: field.unit_ns,
         };
@@ -76,16 +79,10 @@ impl LogFormat {
     /// Returns warnings about the file, to be shown with the results.
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.is_time_unit_assumed {
-            notes.push(format!(
-                "the times have decimals and no unit, so they are read as seconds. \
-                 `{TRACE_KEY}.time_unit` states the unit."
-            ));
-        }
         // A table with a column of service times was not written by a proxy.
         if self.has_service_times && !(self.has_header() && self.has(Part::Service)) {
             notes.push(
-                "the service times are the logged response times. These include any queueing at the \
+                "the service times are logged times. These include any queueing at the \
                  servers, which then counts twice. --service-time replaces them."
                     .to_owned(),
             );

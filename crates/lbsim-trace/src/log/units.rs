@@ -12,8 +12,6 @@ use crate::times::{is_date, unix_time_unit};
 pub enum Unit {
     /// The values are numbers in a unit of this length.
     Of(Nanos),
-    /// The values are times with decimals, which count as seconds.
-    AssumedSeconds,
     /// The values are dates, or end in a unit.
     InValues,
     /// The user must state it.
@@ -25,7 +23,6 @@ impl Unit {
     pub const fn length_ns(self) -> Option<Nanos> {
         match self {
             Self::Of(ns) => Some(ns),
-            Self::AssumedSeconds => Some(SECOND),
             Self::InValues | Self::Unknown => None,
         }
     }
@@ -33,7 +30,6 @@ impl Unit {
 
 /// Returns the unit of timestamps. Only dates ignore a `stated_ns`.
 pub fn of_time(Column { name, values }: &Column, stated_ns: Option<Nanos>) -> Unit {
-    let has_fraction = |value: &String| value.parse().is_ok_and(|it: f64| it.fract() > 0.0);
     if holds_for_most(values, is_date) {
         Unit::InValues
     } else if let Some(ns) = stated_ns
@@ -41,8 +37,6 @@ pub fn of_time(Column { name, values }: &Column, stated_ns: Option<Nanos>) -> Un
         .or(of_unix_times(values))
     {
         Unit::Of(ns)
-    } else if values.iter().any(has_fraction) {
-        Unit::AssumedSeconds
     } else if values.is_empty() {
         // The lack of requests is the better error.
         Unit::InValues
