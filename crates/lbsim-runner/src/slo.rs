@@ -102,18 +102,20 @@ impl LimitKind {
         }
     }
 
-    fn default_limit(self) -> Limit {
+    /// Returns the metric of the default limit, and that limit.
+    fn default_limit(self) -> (MetricId, Limit) {
         let at_most = |id: MetricId, bound| {
-            Limit::Bound(Expectation {
+            let bound = Expectation {
                 policy: None,
                 metric: id.name().to_owned(),
                 comparison: "<=",
                 bound,
-            })
+            };
+            (id, Limit::Bound(bound))
         };
         match self {
             Self::ErrorRate => at_most(MetricId::ErrorRate, DEFAULT_MAX_ERROR_RATE),
-            Self::Percentile => Limit::BaselineP99,
+            Self::Percentile => (MetricId::LatencyMsP99, Limit::BaselineP99),
             Self::Downtime => at_most(MetricId::DowntimeS, DEFAULT_MAX_DOWNTIME_S),
         }
     }
@@ -121,7 +123,8 @@ impl LimitKind {
 
 impl Study {
     /// Returns the SLO of the policy with this name, or that of all policies which `[slo]` does not name.
-    /// It has the stated limits that are not `off`, and the default of each kind that is not stated.
+    /// It has the stated limits that are not `off`, and the default of each kind that has none,
+    /// unless its metric is `off`.
     pub fn slo_limits_for(&self, policy: Option<&str>) -> Vec<Limit> {
         let mut stated: Vec<&Expectation> = self.slo.iter().collect();
         stated.retain(|it| it.policy.is_none() || it.policy.as_deref() == policy);
@@ -137,11 +140,13 @@ impl Study {
         ];
         for kind in kinds.map(Some).into_iter().chain([None]) {
             let mut bounds = stated.clone();
-            bounds.retain(|bound| LimitKind::of(bound) == kind);
-            if bounds.is_empty() {
-                limits.extend(kind.map(LimitKind::default_limit));
+            bounds.retain(|bound| LimitKind::of(bound) == kind && !is_lifted(bound));
+            if let Some((id, limit)) = kind.map(LimitKind::default_limit)
+                && bounds.is_empty()
+                && stated.iter().all(|it| it.metric != id.name())
+            {
+                limits.push(limit);
             }
-            bounds.retain(|bound| !is_lifted(bound));
             limits.extend(bounds.into_iter().cloned().map(Limit::Bound));
         }
         limits.push(Limit::SteadyQueues);
@@ -172,7 +177,8 @@ pub struct SloResult {
     /// The limits that were applied, each with its result. Without an incident, the downtime and
     /// [`Limit::BaselineP99`] have nothing to check.
     pub checks: Vec<(Limit, SloVerdict)>,
-    /// Whether some run had too few responses before the fault for [`Limit::BaselineP99`].
+    /// Whether some run could not apply [`Limit::BaselineP99`] to its fault, because too little time or
+    /// too few responses precede that, or because all changes are in the warm-up.
     pub lacks_baseline: bool,
 }
 
@@ -197,10 +203,15 @@ impl Point {
         let check = |limit: Limit| self.check(&limit, &runs).map(|verdict| (limit, verdict));
         let checks: Vec<_> = self.slo_limits().into_iter().filter_map(check).collect();
         let verdicts = checks.iter().map(|(_, verdict)| *verdict);
-        let mut incidents = runs.iter().filter_map(|run| run.incident.as_deref());
+        let lacks_baseline = |run: &&RunMetrics| match &run.incident {
+            Some(incident) => incident.limits.contains(&SloLimit::BaselineP99),
+            None => {
+                !self.study.faults.is_empty() && self.slo_limits().contains(&Limit::BaselineP99)
+            }
+        };
         SloResult {
             verdict: verdicts.fold(SloVerdict::Met, SloVerdict::max),
-            lacks_baseline: incidents.any(|it| it.limits.contains(&SloLimit::BaselineP99)),
+            lacks_baseline: runs.iter().any(lacks_baseline),
             checks,
         }
     }
@@ -216,6 +227,8 @@ impl Point {
             Limit::Bound(_) | Limit::BaselineP99 => return self.check_excess(limit, runs),
         };
         let ends = if LimitKind::of(bound) == Some(LimitKind::Downtime) {
+            // Only a limit with a budget can cause a downtime.
+            self.incident()?.limits.iter().find_map(|it| it.budget())?;
             self.downtime()?.interval_s
         } else {
             let estimate = MetricRef::parse(&bound.metric).and_then(|it| self.estimate(it));

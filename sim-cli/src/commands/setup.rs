@@ -23,7 +23,7 @@ use sim_core::settings::units::format_duration;
 use sim_core::settings::{Value, join};
 
 use crate::input::ScenarioInput;
-use crate::options::{Options, describe_assumed, ignore_service_times};
+use crate::options::{Options, TRACE, describe_assumed, ignore_service_times};
 
 const FAILOVER_DELAY: &str = "nodes.failover_delay";
 
@@ -169,12 +169,13 @@ impl Setup {
         })
     }
 
-    /// Fails if a trace has no service times, and those of the built-in scenario would take their place
+    /// Fails if the log of `--trace` has no service times, and those of the built-in scenario would take their place
     /// although the user has not asked for that.
     fn check_service_times(&self, plan: &Plan) -> Result<(), UserError> {
         let mut summaries = plan.inputs.trace_summaries.values();
         if let Some(summary) = summaries.find(|it| it.layout.service_time.is_none())
             && self.is_built_in
+            && self.changes.iter().any(|change| change.option == TRACE)
             && !self.changes.affects("servers.0.service_time")
             && let Some(settings) = self.input.settings()
             && ignore_service_times(&self.changes.preview(&settings)).is_some()

@@ -4,7 +4,7 @@ use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit};
 use lbsim_runner::results::Point;
 use lbsim_runner::slo::{self, LimitKind, SloVerdict};
 use sim_core::metrics::{Metric, MetricId, metric};
-use sim_core::model::incident::{DEFAULT_MAX_P99_FACTOR, MIN_BASELINE_RESPONSES};
+use sim_core::model::incident::DEFAULT_MAX_P99_FACTOR;
 use sim_core::util::format::unique;
 use sim_core::util::statistics::Interval;
 
@@ -51,10 +51,8 @@ fn describe_slo(grid: &Grid<'_>) -> Vec<String> {
     let distinct = unique(grid.points().map(Point::slo_limits));
     let mut lines: Vec<String> = distinct.into_iter().map(describe).collect();
     if let Some(names) = incident::name_points(grid, |point| point.judge().lacks_baseline) {
-        let statement = format!(
-            "With under {MIN_BASELINE_RESPONSES} responses before the fault, the p99 latency has no limit"
-        );
-        lines.push(incident::state_for(&statement, &names));
+        let statement = "Without a baseline before the fault, the p99 latency has no limit";
+        lines.push(incident::state_for(statement, &names));
     }
     lines
 }

@@ -49,6 +49,7 @@ fn a_stated_limit_replaces_only_the_default_of_its_kind() {
         ("latency_ms_mean<=5", "error_rate<=0.01 baseline downtime_s<=10 latency_ms_mean<=5"),
         ("error_rate=off", "baseline downtime_s<=10"),
         ("latency_ms_p99=off", "error_rate<=0.01 downtime_s<=10"),
+        ("latency_ms_p50=off", "error_rate<=0.01 baseline downtime_s<=10"),
         ("downtime_s=off", "error_rate<=0.01 baseline"),
         ("random.error_rate<=5%", "error_rate<=0.05 baseline downtime_s<=10"),
         ("round_robin.error_rate<=5%", "error_rate<=0.01 baseline downtime_s<=10"),
@@ -77,6 +78,7 @@ fn a_stated_limit_replaces_only_the_default_of_its_kind() {
 /// | `late=N`, `slow=N` | The errors and the slow requests afterward |
 /// | `errors=N`, `all_slow=N` | The same in the whole run |
 /// | `trace`, `endless` | The traffic or a fault never stops changing. |
+/// | `idle` | No request arrives. |
 /// | `early` | Too few responses precede the fault. |
 /// | `stuck`, `growing`, `short` | All clients wait, the queues grow, or the run is too short. |
 fn run(study: &Study, words: &str) -> RunMetrics {
@@ -97,7 +99,7 @@ fn run(study: &Study, words: &str) -> RunMetrics {
             _ => slow,
         };
         Requests {
-            count: 1_000,
+            count: if has("idle") { 0 } else { 1_000 },
             failed,
             with_latency: 1_000,
             latency_sum_ns: 0,
@@ -174,7 +176,8 @@ fn each_rule_of_the_verdict_can_decide() {
         ("the errors of a whole trace", "", "down=1 trace errors=11", Missed, "error_rate<=0.01"),
         ("the latency of a whole trace", "", "down=1 trace all_slow=11", Missed, "baseline"),
         ("stuck clients", "latency_ms_p99=off downtime_s=off", "down=1 stuck", Missed, "error_rate<=0.01"),
-        ("stuck clients do not recover", "error_rate=off latency_ms_p99=off", "down=1 stuck", Unclear, "downtime_s<=10"),
+        ("no request afterward", "", "down=0 idle", Unclear, "downtime_s<=10"),
+        ("no limit with a budget", "error_rate=off latency_ms_p99=off", "down=99", Met, ""),
         ("growing queues", "", "down=0 growing", Missed, "queues"),
         ("growing queues without a fault", "", "growing", Missed, "queues"),
         ("growing queues in a trace", "", "down=0 trace growing", Missed, "queues"),
@@ -204,7 +207,7 @@ fn each_rule_of_the_verdict_can_decide() {
 #[test]
 fn the_result_lists_only_the_limits_that_were_applied() {
     for (runs, expected, lacks_baseline) in [
-        ("errors=0", "error_rate<=0.01 queues", false),
+        ("errors=0", "error_rate<=0.01 queues", true),
         (
             "down=1",
             "error_rate<=0.01 baseline downtime_s<=10 queues",
