@@ -37,7 +37,7 @@ settings = {"replications": 1, "servers.0.count": 10, "policy": {"random": {}, "
 table = lbsim.run(crash, settings, columns="all")
 assert table["policy"].to_list() == ["random", "two_choices"], table
 assert "choices=3" in table["policy_params"][1], table
-policies = json.loads(completed.stdout)["policies"].values()
+policies = json.loads(completed.stdout)["points"]
 p99 = [policy["metrics"]["latency_ms_p99"]["mean"] for policy in policies]
 assert table["latency_ms_p99"].to_list() == p99, (table, p99)
 assert lbsim.run(crash, settings, columns=["too_short", "latency_ms_p95", "hedged_total"]).shape == (2, 3)

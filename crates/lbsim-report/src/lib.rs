@@ -1,11 +1,10 @@
 //! Draws conclusions from the results of a simulation, and formats both for people and for other
 //! programs.
 //!
-//! - [`analysis`] makes every decision, and uses none of the other modules.
-//! - [`text`] writes for the terminal, [`json`] writes the documents of `--json`, and [`html`]
-//!   writes the reports.
-//! - [`figure`] draws the SVG figure of a sweep.
-//! - [`mod@format`] has the number formats and tables that they share.
+//! - [`analysis`] makes every decision, and returns them as one [`Report`](analysis::report::Report). It uses
+//!   none of the other modules.
+//! - [`text`], [`csv`], [`json`], [`figure`] and [`html`] each format a report. They do not see the runs.
+//! - [`describe`] has the words and the tables that they share, and [`mod@format`] the layout and the numbers.
 //! - [`mod@reference`] has the lists of `lbsim list`, from which `docs/reference` is generated.
 //!
 //! Nothing here prints or needs a terminal, so the crate also runs in a browser.
@@ -17,6 +16,8 @@
 )]
 
 pub mod analysis;
+pub mod csv;
+pub mod describe;
 pub mod error;
 pub mod figure;
 pub mod format;
@@ -24,3 +25,15 @@ pub mod html;
 pub mod json;
 pub mod reference;
 pub mod text;
+
+use lbsim_runner::results::Point;
+use sim_core::metrics::METRICS;
+
+/// Returns the results with which the animation of a point ends: its verdicts and all its metrics.
+pub fn summarize_animation(point: &Point) -> serde_json::Value {
+    let metrics: Vec<_> = METRICS.iter().collect();
+    json::results::row(
+        &analysis::report::Row::new(point, metrics.clone()),
+        &metrics,
+    )
+}

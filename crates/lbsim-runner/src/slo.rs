@@ -70,6 +70,15 @@ pub enum Limit {
 }
 
 impl Limit {
+    /// Returns the name of the metric that it limits, or `queues`.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Bound(bound) => &bound.metric,
+            Self::BaselineP99 => MetricId::LatencyMsP99.name(),
+            Self::SteadyQueues => "queues",
+        }
+    }
+
     /// Returns what a run with an incident must count for this limit, or `None` if it needs nothing.
     pub fn measured(&self) -> Option<SloLimit> {
         match self {

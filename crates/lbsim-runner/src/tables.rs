@@ -1,4 +1,5 @@
-//! Formats results as CSV tables and as a histogram log. A scenario and a sweep have the same files.
+//! Formats the raw results as CSV tables and as a histogram log. `points.csv` has conclusions, so the
+//! caller writes it, as a [`Table`].
 //!
 //! pandas, polars and `DuckDB` infer the type of a column from its first rows. A column that can hold
 //! a fraction therefore has a decimal point in every row.
@@ -15,11 +16,11 @@ use hdrhistogram::serialization::interval_log::{
     IntervalLogWriterBuilder, IntervalLogWriterError, Tag,
 };
 use sim_core::config::Scenario;
-use sim_core::metrics::LowerBound;
+
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::tables::{
-    BASELINE_KEY, CENSORED_SUFFIX, DOWNTIME_SUFFIXES, LOWER_BOUND_KEYS, PAIRED_KEYS,
-    PAIRED_SUFFIXES, POINT_KEY, POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
+    BASELINE_KEY, CENSORED_SUFFIX, DOWNTIME_SUFFIXES, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
+    POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
 };
 use sim_core::metrics::columns::{
     DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PERIOD_COLUMNS, PartColumn,
@@ -31,13 +32,11 @@ use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use self::axes::AxisColumn;
-use crate::results::{Point, Results};
-
-/// The number of columns at the start of [`POINT_KEYS`] that [`identifying_cells`] fills.
-const IDENTIFYING_KEYS: usize = 4;
+use crate::results::Results;
+use crate::study::Study;
 
 /// The rows of a point in `quantiles.csv`. They get denser toward the tail, for a logarithmic axis.
-const QUANTILES: &[f64] = &[
+pub const QUANTILES: &[f64] = &[
     0.001, 0.01, 0.02, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.35, 0.4, 0.45, 0.5, 0.55, 0.6, 0.65, 0.7,
     0.75, 0.8, 0.85, 0.9, 0.93, 0.95, 0.97, 0.98, 0.99, 0.993, 0.995, 0.997, 0.998, 0.999, 0.9995,
     0.9998, 0.9999,
@@ -108,7 +107,6 @@ pub(crate) type WriteFile = Box<dyn Fn(&Results, &mut dyn Write) -> io::Result<(
 pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     let mut files: Vec<(_, WriteFile)> = vec![
         ("runs.csv", Box::new(write_runs_csv)),
-        ("points.csv", Box::new(write_points_csv)),
         ("quantiles.csv", Box::new(write_quantiles_csv)),
         ("latency.hlog", Box::new(write_histogram_log)),
     ];
@@ -137,7 +135,7 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
 }
 
 /// A CSV table whose rows start with the number of a point and its values of the axes.
-struct Table<'w> {
+pub struct Table<'w> {
     csv: csv::Writer<&'w mut dyn Write>,
     axes: Vec<AxisColumn>,
 }
@@ -145,13 +143,20 @@ struct Table<'w> {
 impl<'w> Table<'w> {
     /// Writes the header. `names` are the columns after the axes.
     fn new(results: &Results, names: &[String], out: &'w mut dyn Write) -> io::Result<Self> {
+        let values = results.points.iter().map(|point| &point.axis_values[..]);
+        Self::with_axes(&results.axes, &values.collect::<Vec<_>>(), names, out)
+    }
+
+    /// Writes the header. `values` has the value of each of the axes `keys`, for each point.
+    pub fn with_axes(
+        keys: &[String],
+        values: &[&[String]],
+        names: &[String],
+        out: &'w mut dyn Write,
+    ) -> io::Result<Self> {
         let mut axes = Vec::new();
-        for (index, key) in results.axes.iter().enumerate() {
-            let texts: Vec<&str> = results
-                .points
-                .iter()
-                .map(|point| &*point.axis_values[index])
-                .collect();
+        for (index, key) in keys.iter().enumerate() {
+            let texts: Vec<&str> = values.iter().map(|point| &*point[index]).collect();
             axes.extend(axes::columns(key, &texts));
         }
         // Some tables always have the column `seed`.
@@ -162,16 +167,26 @@ impl<'w> Table<'w> {
         Ok(Self { csv, axes })
     }
 
-    fn write_row(&mut self, point: usize, cells: &[String]) -> io::Result<()> {
+    /// Writes a row of the point with this number.
+    pub fn write_row(&mut self, point: usize, cells: &[String]) -> io::Result<()> {
         self.csv.write_field(point.to_string())?;
         let axes = self.axes.iter().map(|axis| &axis.cells[point]);
         Ok(self.csv.write_record(axes.chain(cells))?)
+    }
+
+    /// Writes the rows that are still buffered.
+    pub fn finish(mut self) -> io::Result<()> {
+        self.csv.flush()
     }
 }
 
 /// Returns the names of `keys`, followed by those of each metric with each suffix. One that can be a
 /// lower bound also gets [`CENSORED_SUFFIX`].
-fn column_names(keys: &[KeyColumn], metrics: &[&Metric], suffixes: &[KeyColumn]) -> Vec<String> {
+pub fn column_names(
+    keys: &[KeyColumn],
+    metrics: &[&Metric],
+    suffixes: &[KeyColumn],
+) -> Vec<String> {
     let mut names: Vec<String> = keys.iter().map(|key| key.name.to_owned()).collect();
     for metric in metrics {
         let censored = metric.id.can_be_censored().then_some(&CENSORED_SUFFIX);
@@ -187,26 +202,29 @@ fn column_names(keys: &[KeyColumn], metrics: &[&Metric], suffixes: &[KeyColumn])
     names
 }
 
-fn identifying_cells(point: &Point) -> Vec<String> {
-    let (name, seed) = (&point.study.name, point.study.seed);
-    let cells: [String; IDENTIFYING_KEYS] = [
-        name.clone(),
-        point.policy.clone(),
-        point.params(),
-        seed.to_string(),
-    ];
-    cells.into()
+/// Returns the cells of the columns `name`, `policy`, `policy_params` and `seed`. `label` is that of the
+/// policy at index `policy`.
+pub fn identifying_cells(study: &Study, policy: usize, label: &str) -> Vec<String> {
+    let params = study.policies[policy].params();
+    vec![
+        study.name.clone(),
+        label.to_owned(),
+        params,
+        study.seed.to_string(),
+    ]
 }
 
 /// Writes `runs.csv`: one row per run.
-pub fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let metrics = results.without_unused(results.all_metrics());
     let names = column_names(&RUN_KEYS, &metrics, &POINT_SUFFIXES[..1]);
     let mut table = Table::new(results, &names, out)?;
     for (number, point) in results.points.iter().enumerate() {
         let (start, verdict, too_short) = (
-            identifying_cells(point),
-            point.verdict_name(),
+            identifying_cells(&point.study, point.policy_index, &point.policy),
+            point
+                .verdict()
+                .map_or_else(String::new, |it| it.to_string()),
             point.too_short(),
         );
         for run in &point.runs {
@@ -236,53 +254,7 @@ pub fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> 
             table.write_row(number, &cells)?;
         }
     }
-    table.csv.flush()
-}
-
-/// Writes `points.csv`: one row per point, with estimates and their confidence intervals.
-pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let metrics = results.without_unused(results.reported_metrics());
-    let keys = [&POINT_KEYS[..], &LOWER_BOUND_KEYS].concat();
-    let mut table = Table::new(
-        results,
-        &column_names(&keys, &metrics, &POINT_SUFFIXES),
-        out,
-    )?;
-    for (number, point) in results.points.iter().enumerate() {
-        let duration_ns = point.study.duration_ns;
-        let mut cells = identifying_cells(point);
-        cells.extend([
-            point.runs.len().to_string(),
-            point.failed_runs().to_string(),
-            seconds_cell(duration_ns),
-            point.verdict_name(),
-            point.too_short().to_string(),
-            seconds_cell(point.suggested_duration_ns().unwrap_or(duration_ns)),
-            point.judge().verdict.to_string(),
-            point
-                .downtime()
-                .map_or_else(String::new, |it| it.recovered_runs.to_string()),
-        ]);
-        let bound = point.lower_bound();
-        cells.extend(
-            LowerBound::metrics()
-                .map(|metric| float_cell(bound.and_then(|it| it.value_ms(metric)))),
-        );
-        for &metric in &metrics {
-            let estimate = point.estimate(metric);
-            if metric.id == MetricId::DowntimeS {
-                let times_s = point.downtime().map(|it| [it.median_s, it.min_s, it.max_s]);
-                cells.extend([0, 1, 2].map(|index| float_cell(times_s.map(|it| it[index]))));
-            } else {
-                cells.extend(estimate_cells(estimate, metric.unit == "share"));
-            }
-            if metric.id.can_be_censored() {
-                cells.push(estimate.is_some_and(|it| it.is_lower_bound).to_string());
-            }
-        }
-        table.write_row(number, &cells)?;
-    }
-    table.csv.flush()
+    table.finish()
 }
 
 /// Writes `quantiles.csv`: the distribution of each point's latency.
@@ -290,14 +262,15 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
     let mut table = Table::new(results, &column_names(&QUANTILE_KEYS, &[], &[]), out)?;
     for (number, point) in results.points.iter().enumerate() {
         let estimates = latency_quantiles(&point.run_metrics().collect::<Vec<_>>(), QUANTILES);
-        for (quantile, estimate) in QUANTILES.iter().zip(estimates) {
+        for (quantile, mut estimate) in QUANTILES.iter().zip(estimates) {
+            estimate.is_lower_bound |= !point.is_steady();
             let mut cells = vec![point.policy.clone(), quantile.to_string()];
             cells.extend(estimate_cells(Some(estimate), false));
             cells.push(estimate.is_lower_bound.to_string());
             table.write_row(number, &cells)?;
         }
     }
-    table.csv.flush()
+    table.finish()
 }
 
 /// Writes `paired.csv`: one row per point that has a baseline, with the paired differences.
@@ -334,7 +307,7 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         }
         table.write_row(number, &cells)?;
     }
-    table.csv.flush()
+    table.finish()
 }
 
 fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> io::Result<()> {
@@ -373,7 +346,7 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
         }
         table.write_row(number, &cells)?;
     }
-    table.csv.flush()
+    table.finish()
 }
 
 /// Returns the cells of [`SERVER_NAME_KEYS`] for a server.
@@ -427,25 +400,29 @@ fn interval_cells(estimate: Option<Interval>) -> [String; 3] {
         .map(float_cell)
 }
 
-/// Returns the same cells for a metric, with the interval cut to its possible values.
-fn estimate_cells(estimate: Option<Interval>, is_share: bool) -> [String; 3] {
-    let Some(estimate) = estimate else {
-        return interval_cells(None);
-    };
+/// Returns the cells of the estimate of a metric and of its interval, cut to the possible values.
+pub fn estimate_cells(estimate: Option<Interval>, is_share: bool) -> [String; 3] {
+    let [low, high] = estimate.map_or([None; 2], |it| possible_ends(it, is_share));
+    [estimate.map(|it| it.mean), low, high].map(float_cell)
+}
+
+/// Returns the ends of the confidence interval of a metric, cut to its possible values.
+pub fn possible_ends(estimate: Interval, is_share: bool) -> [Option<f64>; 2] {
     let max = if is_share {
         estimate.mean.max(1.0)
     } else {
         f64::INFINITY
     };
-    let [low, high] = [estimate.low(), estimate.high()].map(|end| Some(end?.clamp(0.0, max)));
-    [Some(estimate.mean), low, high].map(float_cell)
+    [estimate.low(), estimate.high()].map(|end| Some(end?.clamp(0.0, max)))
 }
 
-fn seconds_cell(ns: Nanos) -> String {
+/// Formats a time in seconds.
+pub fn seconds_cell(ns: Nanos) -> String {
     float_cell(Some(seconds(ns)))
 }
 
-fn float_cell(value: Option<f64>) -> String {
+/// Formats a number with a decimal point. An unknown value is empty.
+pub fn float_cell(value: Option<f64>) -> String {
     number_cell(value, false)
 }
 

@@ -93,8 +93,8 @@ def run(scenario=None, settings={}, out=None, *, policy=None, columns=None, **ar
     A percentile is that of all replications together, and other metrics are means. `too_short` says
     that the runs need a longer `duration`. Columns such as `latency_ms_p99_ci_low` and
     `latency_ms_p99_ci_high` give the 95% confidence interval. `verdict` is `stable`, `failing`,
-    `refusing`, `backlogged` or `overloaded`, and null with a fault. `table.animation()` animates the
-    best and the worst policy side by side.
+    `refusing`, `backlogged` or `overloaded`. With a fault, it is `backlogged` or null.
+    `table.animation()` animates the best and the worst policy side by side.
     """
     changes = _override_options(settings, policy) + _options(arguments)
     # Copy the dictionary, because the caller may modify it before calling `animation`.

@@ -8,9 +8,9 @@ use std::process::ExitCode;
 
 use lbsim_report::analysis::assertions;
 use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
-use lbsim_report::format::facts::Facts;
+
+use lbsim_report::describe::assertions::describe;
 use lbsim_report::format::join_with_and;
-use lbsim_report::{json, text};
 use lbsim_runner::files;
 use lbsim_runner::journal::JOURNAL_DIR;
 use lbsim_runner::results_dir::Access;
@@ -18,7 +18,7 @@ use lbsim_runner::simulate::Shard;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
-use super::pipeline::{CommandResults, SharedArgs};
+use super::pipeline::{CommandResults, SharedArgs, describe_files};
 use super::setup::PlannedSetup;
 use super::sweep::is_results_directory;
 use crate::simulate::open_results;
@@ -79,51 +79,31 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         None => None,
     };
     let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
-    let command = CommandResults::new(shared, planned, &runs)?;
-    let results = &command.results;
+    let mut command = CommandResults::new(shared, planned, &runs)?;
+    // A sweep file changes its base scenario, so the expectations of that do not hold.
+    if command.results.inputs.sweep.is_none() {
+        command.report.assertions = assertions::evaluate(&command.results);
+    }
     let mut files = Vec::new();
     if let Some(out) = &shared.out {
-        files.push(command.write(out, &runs)?);
+        command.write(out, &runs)?;
+        files.push(describe_files(out));
     }
     if let Some(log) = &args.log {
-        request_log::write(log, &results.points[0].study, &command.input)?;
+        request_log::write(log, &command.results.points[0].study, &command.input)?;
         files.push(format!("{} (access log)", log.display()));
     }
-    // A sweep file changes its base scenario, so the expectations of that do not hold.
-    let checks = match results.inputs.sweep {
-        Some(_) => Vec::new(),
-        None => assertions::evaluate(results),
-    };
-    let text = if shared.json {
-        let skipped = command.input.traces.skipped();
-        let why = command.explanation.as_ref();
-        let document = json::run::document(results, &checks, &skipped, &command.warnings(), why);
-        format!("{document}\n")
-    } else if shared.quiet {
-        let failed = checks.iter().filter(|check| !check.pass);
-        failed
-            .map(|check| text::assertions::describe(check) + "\n")
-            .collect()
+    let failed: Vec<_> = command
+        .report
+        .assertions
+        .iter()
+        .filter(|check| !check.pass)
+        .collect();
+    let text = if shared.quiet && !shared.json {
+        failed.iter().map(|check| describe(check) + "\n").collect()
     } else {
-        let next = command
-            .suggest_why()
-            .map_or_else(|| next_options(shared), str::to_owned);
-        command.screen(&checks, Facts::new().rows("Wrote", files).row("Next", next))
+        command.format(shared.out.as_deref(), &files)
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
-    Ok(test_exit_code(checks.iter().all(|check| check.pass)))
-}
-
-/// Names the options that show more.
-fn next_options(args: &SharedArgs) -> String {
-    if args.why {
-        return String::new();
-    }
-    let options = [
-        (!args.verbose).then_some("--verbose for details"),
-        args.out
-            .is_none()
-            .then_some("--out DIR for CSV files and charts"),
-    ];
-    options.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    Ok(test_exit_code(failed.is_empty()))
 }

@@ -15,24 +15,20 @@ use lbsim_runner::results::Inputs;
 use lbsim_runner::study::{Document, Study};
 use lbsim_runner::sweep::changes::Changes;
 use lbsim_runner::sweep::file::TRAFFIC;
-use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP};
+use lbsim_runner::sweep::plan::{Plan, PlanErrors};
 use sim_core::UserError;
-use sim_core::config::{CustomPolicy, Fault, FaultKind, Origin};
+use sim_core::config::{CustomPolicy, Origin};
 use sim_core::model::trace::TRACE_KEY;
-use sim_core::settings::units::format_duration;
 use sim_core::settings::{Value, join};
 
 use crate::input::ScenarioInput;
-use crate::options::{Options, TRACE, describe_assumed, ignore_service_times};
-
-const FAILOVER_DELAY: &str = "nodes.failover_delay";
+use crate::options::{Options, TRACE, ignore_service_times};
 
 /// A scenario or a sweep file, and what the options change in it. It may be invalid.
 pub struct Setup {
     /// The file.
     pub input: ScenarioInput,
-    /// What lbsim chose in place of the user, one statement per line.
-    pub assumed: String,
+
     changes: Changes,
     is_built_in: bool,
 }
@@ -46,8 +42,6 @@ pub struct PlannedSetup {
     /// The description of a bundled example, whose file the user has not seen, and an empty line. For
     /// any other input, it is empty.
     pub introduction: String,
-    /// See [`Setup::assumed`].
-    pub assumed: String,
 }
 
 impl Setup {
@@ -75,16 +69,11 @@ impl Setup {
         if is_sweep(&input.text) || input.file.parent() != Some(Path::new("")) {
             options = options.with_absolute_trace();
         }
-        let mut setup = Self {
+        Ok(Self {
             changes: options.changes(settings.as_ref())?,
             input,
-            assumed: String::new(),
             is_built_in,
-        };
-        if is_built_in && let Some(settings) = &settings {
-            setup.assumed = describe_assumed(settings, &setup.changes);
-        }
-        Ok(setup)
+        })
     }
 
     /// Plans the runs, and leaves the errors unformatted.
@@ -156,16 +145,10 @@ impl Setup {
             text: plan.inputs.scenario.clone(),
             ..self.input
         };
-        let mut assumed = vec![self.assumed, describe_default_times(&plan)];
-        if self.is_built_in && !self.changes.affects(FAILOVER_DELAY) {
-            assumed.extend(describe_failover_delay(&plan));
-        }
-        assumed.retain(|line| !line.is_empty());
         Ok(PlannedSetup {
             plan,
             input,
             introduction,
-            assumed: assumed.join("\n"),
         })
     }
 
@@ -243,45 +226,6 @@ fn identify(file: &Path, text: &str) -> String {
     };
     let relative = path.strip_prefix(directory).unwrap_or(&path);
     relative.display().to_string()
-}
-
-/// Names the failover delay if a load balancer crashes, because the errors are proportional to it.
-fn describe_failover_delay(plan: &Plan) -> Option<String> {
-    let is_crash = |fault: &Fault| matches!(fault.kind, FaultKind::NodeCrash { .. });
-    let spec = plan
-        .specs
-        .iter()
-        .find(|spec| spec.study.faults.iter().any(is_crash))?;
-    let delay = format_duration(spec.study.nodes.failover_delay_ns);
-    Some(format!("`--set {FAILOVER_DELAY}={delay}`"))
-}
-
-/// Names the times that lbsim chose: `` `--duration` 30s to 42s `--warmup 3s` ``.
-fn describe_default_times(plan: &Plan) -> String {
-    let describe = |key: &&str| {
-        let time_ns = |spec: &RunSpec| match *key {
-            DURATION => spec.study.duration_ns,
-            _ => spec.study.warmup_ns,
-        };
-        let shortest_ns = plan.specs.iter().map(time_ns).min().unwrap_or(0);
-        let longest_ns = plan.specs.iter().map(time_ns).max().unwrap_or(0);
-        let [shortest, longest] = [shortest_ns, longest_ns].map(format_duration);
-        if shortest_ns == longest_ns {
-            format!("`--{key} {shortest}`")
-        } else {
-            format!("`--{key}` {shortest} to {longest}")
-        }
-    };
-    let mut keys = plan.default_times.clone();
-    let lasts_as_its_trace = |spec: &RunSpec| spec.study.trace_end_ns().is_some();
-    if plan.specs.iter().all(lasts_as_its_trace) {
-        keys.remove(DURATION);
-        if plan.specs.iter().all(|spec| spec.study.warmup_ns == 0) {
-            keys.remove(WARMUP);
-        }
-    }
-    let times: Vec<String> = keys.iter().map(describe).collect();
-    times.join(" ")
 }
 
 /// Adds an override for each value below `path` that `after` has and `before` does not.

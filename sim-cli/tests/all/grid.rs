@@ -50,9 +50,14 @@ fn without_a_file_heartbeats_matter_and_the_screen_names_what_was_assumed() {
     );
     assert_ne!(p99[0], p99[4]);
     let text = sandbox.stdout(&format!("sweep {arguments} --out grid"));
-    assert_contains(&text, &["--rate 70%", "--policy lowest_latency,adaptive,"]);
-    let (assumed, _) = text.split_once("\nNext").expect("a command");
-    assert!(!assumed.contains("--servers"), "{text}");
+    assert_contains(
+        &text,
+        &[
+            "(broadcast)",
+            "70% of capacity",
+            "4 workers and a FIFO queue",
+        ],
+    );
 }
 
 #[test]
@@ -267,16 +272,10 @@ fn each_mistake_gets_a_way_forward() {
     std::fs::create_dir(sandbox.path("empty")).expect("made");
     sandbox.run_quietly("run small.toml --policy random --out one");
     for (arguments, message) in [
-        (
-            "run small.toml --balancers 1,4",
-            "lbsim sweep small.toml --balancers 1,4",
-        ),
-        (
-            "run small.toml --traffic 1x,2x",
-            "lbsim sweep small.toml --rate 1x,2x",
-        ),
-        ("run quickstart", "lbsim sweep quickstart"),
-        ("run one", "lbsim sweep one"),
+        ("run small.toml --balancers 1,4", "use `lbsim sweep`"),
+        ("run small.toml --traffic 1x,2x", "--rate"),
+        ("run quickstart", "use `lbsim sweep`"),
+        ("run one", "`lbsim sweep` shows them"),
         ("run --nodes 8", "--balancers"),
         ("run --csv", "--out DIR"),
         ("run --zzz", "--set KEY=VALUE"),

@@ -24,7 +24,7 @@ fn a_fleet_with_enough_capacity_can_crash_in_waves() {
         "run a.toml {QUICK} --set policy=nginx_least_conn --json"
     ));
     let summary: serde_json::Value = serde_json::from_str(&text).expect("JSON");
-    assert_eq!(summary["metrics"]["error_rate"]["mean"], 0.0);
+    assert_eq!(summary["points"][0]["metrics"]["error_rate"]["mean"], 0.0);
 }
 
 #[test]

@@ -75,16 +75,12 @@ fn json_is_one_object() {
     let stdout = sandbox.stdout("run small.toml --json --seed 9 --replications 3");
     let object: Value = serde_json::from_str(&stdout).expect("one JSON object");
     assert_eq!(
-        (&object["name"], &object["seed"]),
+        (&object["name"], &object["points"][0]["seed"]),
         (&"small".into(), &9.into())
     );
     assert_eq!(object["schema_version"], 1);
-    assert_eq!(object["replications"], 3);
-    let p99 = &object["metrics"]["latency_ms_p99"];
-    assert_eq!(
-        *p99,
-        object["policies"]["lowest_latency"]["metrics"]["latency_ms_p99"]
-    );
+    assert_eq!(object["points"][0]["replications"], 3);
+    let p99 = &object["points"][0]["metrics"]["latency_ms_p99"];
     assert!(p99["ci_low"].as_f64() < p99["mean"].as_f64());
     let expected = &object["expect"][1];
     assert_eq!(

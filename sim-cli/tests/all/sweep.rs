@@ -28,7 +28,7 @@ fn threads_and_shards_change_nothing() {
         sandbox.shard(&format!("{i}/3"), folder);
     }
     assert_eq!(
-        sandbox.stdout("sweep a b c").replace(" a: ", " whole: "),
+        sandbox.stdout("sweep a b c").replace(" a/", " whole/"),
         sandbox.stdout("sweep whole")
     );
     sandbox.assert_rejects("sweep a b", "`a` is missing runs");
@@ -87,7 +87,7 @@ fn the_sweep_file_selects_the_metrics() {
     insta::assert_snapshot!("selected_metrics", text);
     let comparison = sandbox.stdout("sweep out --json");
     let comparison: serde_json::Value = serde_json::from_str(&comparison).expect("one object");
-    assert_eq!(comparison["metric"], "view_error_mean");
+    assert_eq!(comparison["shown"][0], "view_error_mean");
 }
 
 /// Recomputes the means in `points.csv` and the differences in `paired.csv` from `runs.csv`.

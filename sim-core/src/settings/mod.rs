@@ -8,6 +8,7 @@
 //! directly: the [`settings!`](crate::settings!) macro generates the reader, writer, range checks
 //! and key reference from one declaration.
 
+pub mod assumed;
 pub(crate) mod checker;
 pub(crate) mod combinators;
 pub mod error;
@@ -25,7 +26,7 @@ pub mod units;
 pub(crate) mod value_types;
 pub(crate) mod values;
 
-pub use overrides::{Overlay, Override, split_key};
+pub use overrides::{Override, split_key};
 pub use reader::{Item, Section, SettingsReader, SourceTexts, join, list, path_covers};
 pub use schema::KeyDeclaration;
 pub use serde;

@@ -2,6 +2,10 @@
 
 pub use super::checker::{Checker, SERVER_COUNT_KEYS};
 // `whole` is an alias of `count` for structs in which a field named `count` shadows the function.
+pub use super::assumed::{
+    Alternative::{Times, To},
+    Counter,
+};
 pub use super::error::ErrorMessage;
 pub use super::one_of::SettingsEnum;
 pub use super::reader::{Item, Section, SettingsReader, join, path_covers};

@@ -4,7 +4,7 @@
 use std::ops::{Bound, RangeBounds};
 
 pub use super::combinators::{
-    ByName, Like, ListOf, OFF, ON, OrOff, OrWord, Table, Tables, WithRangeText, WithShape,
+    Assumed, ByName, Like, ListOf, OFF, ON, OrOff, OrWord, Table, Tables, WithRangeText, WithShape,
     optional, optional_table, or_off,
 };
 pub use super::one_of::OneOf;

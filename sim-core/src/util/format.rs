@@ -36,7 +36,7 @@ pub const MAX_LISTED: usize = 5;
 
 /// Joins the first [`MAX_LISTED`] texts with commas and counts the rest: `a, b, c, d, e and 2
 /// more`.
-pub fn join_truncated(texts: &[String]) -> String {
+pub fn join_truncated(texts: &[impl std::borrow::Borrow<str>]) -> String {
     match texts.len().saturating_sub(MAX_LISTED) {
         0 => texts.join(", "),
         more => format!("{} and {more} more", texts[..MAX_LISTED].join(", ")),

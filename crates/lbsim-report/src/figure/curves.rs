@@ -2,7 +2,7 @@
 
 use sim_core::util::format::unique;
 
-use super::lines::{Facet, Line, LineChart, LineKind, Sample};
+use super::lines::{Facet, Facets, Line, LineChart, LineKind, Sample};
 use super::palette::strokes;
 use super::scale::Scale;
 use super::svg;
@@ -65,7 +65,7 @@ impl Curves<'_> {
             title: self.title.to_owned(),
             x: Scale::for_values(self.x_title, &positions),
             y: Scale::for_results(self.y_title, low, high, high),
-            facets: plots.into_iter().map(facet).collect(),
+            facets: Facets::wrapped(plots.into_iter().map(facet).collect()),
         };
         Some(svg::stack(&[chart.draw()], &self.caption))
     }

@@ -1,6 +1,5 @@
 //! Maps numbers to positions on an axis, and chooses its ticks.
 
-use crate::format::chart::round_numbers;
 use crate::format::number::exact;
 
 /// An axis can be logarithmic if its largest value is more than this many times its smallest.
@@ -11,6 +10,12 @@ const LINEAR_STEPS: f64 = 6.0;
 const MAX_LOG_TICKS: usize = 10;
 /// Up to this many values of a sweep are the ticks of their axis.
 const MAX_VALUE_TICKS: usize = 12;
+
+/// Lists 1, 2 and 5 times each power of ten, from at most `low` to above `high`.
+fn round_numbers(low: f64, high: f64) -> impl Iterator<Item = f64> {
+    let powers = low.log10().floor() as i32..=high.log10().floor() as i32 + 1;
+    powers.flat_map(|power| [1.0, 2.0, 5.0].map(|digit| digit * 10_f64.powi(power)))
+}
 
 /// An axis of a chart.
 #[derive(Clone, Debug)]

@@ -1,6 +1,5 @@
-//! Formats numbers, tables, charts and scenario errors for people to read.
+//! Formats numbers, tables and scenario errors for people to read.
 
-pub mod chart;
 pub(crate) mod error_hints;
 pub mod errors;
 pub mod facts;

@@ -3,7 +3,7 @@
 use crate::analysis::experiments::{Effect, Experiment, Explanation, Group, Score};
 use serde::Serialize;
 
-use crate::text::experiments::{argument, describe};
+use crate::describe::commands::{argument, describe};
 
 /// The experiments on one point.
 #[derive(Serialize)]

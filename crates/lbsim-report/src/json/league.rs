@@ -8,7 +8,7 @@ use lbsim_runner::sweep::fleets::Entry;
 use serde::Serialize;
 
 use super::versioned_line;
-use crate::text::league::command;
+use crate::describe::commands::command;
 
 #[derive(Serialize)]
 struct LeagueJson<'a> {

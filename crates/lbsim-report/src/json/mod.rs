@@ -1,11 +1,9 @@
 //! The JSON documents that `--json` prints. The Python module and the web page read them too.
 
-pub mod comparison;
 pub mod errors;
 pub mod experiments;
 pub mod league;
-pub mod point;
-pub mod run;
+pub mod results;
 pub mod scenario_schema;
 
 use serde::Serialize;

@@ -5,10 +5,11 @@ use lbsim_runner::fleets::score::HARM_FACTOR;
 use lbsim_runner::fleets::{HARM_BASELINE, VERSION, name_of};
 use lbsim_runner::sweep::fleets::{Candidate, Entry};
 
+use crate::describe::commands::command;
 use crate::format::facts::Facts;
 use crate::format::number::{millis, percentage, pluralize};
 use crate::format::table::Table;
-use crate::format::{shell_quote, style, wrap};
+use crate::format::{style, wrap};
 
 /// Formats the setup, the league table, the worst fleets and `footer`. Only with `is_verbose` does
 /// it show the worst fleets of more than the user's best policy.
@@ -155,15 +156,4 @@ fn format_p99(p99_ms: f64) -> String {
     } else {
         "no response".to_owned()
     }
-}
-
-/// Returns the command that repeats the runs of a policy in one fleet.
-pub fn command(seed: u32, entry: &Entry, candidate: &Candidate) -> String {
-    let changes = entry.changes.iter();
-    let changes = changes.map(|(key, value)| ("--set", format!("{key}={value}")));
-    let mut words = vec![format!("lbsim run {}", name_of(seed))];
-    for (option, argument) in std::iter::once(candidate.option()).chain(changes) {
-        words.extend([option.to_owned(), shell_quote(&argument)]);
-    }
-    words.join(" ")
 }

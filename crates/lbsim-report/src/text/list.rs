@@ -31,7 +31,7 @@ struct Common {
     sweeps: Vec<String>,
     policies: Vec<String>,
     metrics: Vec<String>,
-    keys: Vec<[String; 3]>,
+    keys: Vec<[String; 2]>,
     uncompared_keys: Vec<String>,
     uncompared_faults: Vec<String>,
     compared_policies: Vec<String>,
@@ -164,9 +164,17 @@ impl Listed for Key {
     }
 
     fn short_overview(entries: &[Self]) -> String {
-        let is_listed = |[path, ..]: &&[String; 3]| entries.iter().any(|key| key.path == path);
-        let rows = COMMON.keys.iter().filter(is_listed).cloned();
-        let table = Table::new(["KEY", "EXAMPLE", "MEANING"]).rows(rows);
+        let row = |[path, meaning]: &[String; 2]| {
+            let key = entries.iter().find(|key| key.path == path)?;
+            let default = if key.required {
+                "required"
+            } else {
+                key.default.unwrap_or("-")
+            };
+            Some([path.clone(), default.to_owned(), meaning.clone()])
+        };
+        let table =
+            Table::new(["KEY", "DEFAULT", "MEANING"]).rows(COMMON.keys.iter().filter_map(row));
         let usage = "Write a key in a scenario file, or pass it as --set KEY=VALUE. N is an index \
                      from 0.";
         format!("{table}\n{}", wrap(usage))
@@ -248,7 +256,7 @@ impl Listed for Policy {
             let is_nested = policy.kind == PolicyKind::Preset && policy.proxy.is_some();
             let indent = if is_nested { INDENT } else { "  " };
             let mut compared = COMMON.compared_policies.iter();
-            let is_compared = compared.any(|name| policy.name.starts_with(name.as_str()));
+            let is_compared = compared.any(|name| name == policy.name);
             [
                 format!("{indent}{}", policy.name),
                 describe_inputs(policy, ["own", "heartbeats", "reports"], "+", "-"),
@@ -408,7 +416,14 @@ mod tests {
             COMMON.uncompared_faults.len()
         );
         let policies = Policy::overview(&reference::policies(&[]));
-        for (name, is_marked) in [("istio ", true), ("haproxy_leastconn ", false)] {
+        for (name, is_marked) in [
+            ("istio ", true),
+            ("haproxy_leastconn ", false),
+            ("nginx_least_time ", true),
+            ("envoy_maglev ", true),
+            ("grpc_wrr ", true),
+            ("least_connections_in_turns ", false),
+        ] {
             let line = policies
                 .lines()
                 .find(|it| it.trim_start().starts_with(name));

@@ -10,7 +10,6 @@ use sim_core::settings::{Value, join, path_covers};
 use super::file::{Axis, POLICY, SweepFile, VARIANT};
 use super::values::parse_value;
 use crate::error::ConfigResult;
-use crate::results::Inputs;
 
 /// The value of `base` that stands for the generated fleets.
 pub const BASE: &str = "fleets";
@@ -94,12 +93,9 @@ pub(super) fn is_rival(label: &str) -> bool {
 
 impl Entry {
     /// Creates an entry without candidates.
-    pub(super) fn new(file: &SweepFile, inputs: &Inputs) -> Self {
-        let settings = file.settings.iter();
-        let settings = settings.map(|it| (it.key.clone(), it.values[0].value.to_string()));
-        let mut changes: Vec<_> = settings
-            .chain(inputs.changes.fixed().cloned().map(Into::into))
-            .collect();
+    pub(super) fn new(file: &SweepFile) -> Self {
+        let mut changes: Vec<(String, String)> =
+            file.changes.fixed().cloned().map(Into::into).collect();
         changes.retain(|(key, _)| key != FLEET && !path_covers(POLICY, key));
         Self {
             candidates: Vec::new(),
@@ -167,18 +163,18 @@ impl SweepFile {
     pub(super) fn fleet_seeds(&self) -> ConfigResult<(usize, Vec<u32>)> {
         let (mut seeds, mut errors) = ((0, Vec::new()), Vec::<ConfigError>::new());
         for (position, axis) in self.axes.iter().enumerate() {
-            for (index, key) in axis.keys.iter().enumerate() {
+            for key in &axis.keys {
                 if key.key == FLEET && axis.keys.len() == 1 {
-                    let parsed = key.texts.iter().map(|text| text.parse());
+                    let parsed = key.values.iter().map(|value| value.label.parse());
                     match parsed.collect::<Result<Vec<u32>, _>>() {
                         Ok(values) => seeds = (position, values),
                         Err(_) => errors.push(
-                            axis.error(index, "expected seeds such as 0..29".to_owned())
+                            key.error(FLEET, "expected seeds such as 0..29")
                                 .allowed(format!("whole numbers from 0 to {}", u32::MAX)),
                         ),
                     }
                 } else if key.key != VARIANT && !path_covers(POLICY, &key.key) {
-                    let error = axis.error(index, "cannot vary on the generated fleets".to_owned());
+                    let error = key.error(&key.key, "cannot vary on the generated fleets");
                     errors.push(error.fix(
                         "vary only `fleet` and the keys of `policy`, or sweep one fleet, such as fleet-17",
                     ));

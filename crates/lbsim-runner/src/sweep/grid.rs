@@ -4,12 +4,15 @@
 //! Points have the same order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use sim_core::config::{ConfigError, ErrorMessage, Origin};
-use sim_core::settings::{TomlNode, did_you_mean};
+use sim_core::settings::did_you_mean;
 use sim_core::util::format::unique;
 
-use super::file::{KeyValues, POLICY, PointRule, SweepFile, sweep_error};
+use super::changes::{Change, ChangeValue};
+use super::effects::Effects;
+use super::file::{POLICY, PointRule, SweepFile, sweep_error};
 use crate::error::ConfigResult;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
@@ -32,6 +35,8 @@ pub struct PlannedPoint {
     pub spec: u32,
     /// The index of the point that this one is compared with. A baseline refers to itself.
     pub baseline: Option<u32>,
+    /// What its settings do that a user may not expect.
+    pub effects: Arc<Effects>,
 }
 
 /// The policy of a point that is matched against a rule.
@@ -61,7 +66,7 @@ impl SweepFile {
                     ErrorMessage::new(format!("{} combinations are too many", lengths.join(" x ")))
                         .allowed(format!("up to {MAX_COMBINATIONS}"))
                         .help("vary keys together with [[zip]], or split the sweep");
-                let place = self.keys().next().map(|key| &key.key_location);
+                let place = self.keys().next().map(Change::location);
                 vec![sweep_error("axes", place, message)]
             })
     }
@@ -84,7 +89,7 @@ impl SweepFile {
             .zip(self.value_indices(combination))
             .flat_map(|(axis, value)| {
                 axis.shown_keys()
-                    .map(move |key| (key.key.as_str(), key.texts[value].as_str()))
+                    .map(move |key| (key.key.as_str(), key.values[value].label.as_str()))
             })
     }
 
@@ -96,20 +101,26 @@ impl SweepFile {
 
     /// Returns whether a rule matches the point with these value indices and this policy.
     fn matches(&self, rule: &PointRule, values: &[usize], policy: PolicyMatch<'_>) -> bool {
-        rule.conditions.iter().all(|KeyValues { key, texts, .. }| {
-            let has = |text: &str| texts.iter().any(|wanted| wanted == text);
-            let has_policy = match policy {
-                PolicyMatch::Label(label) => has(label),
-                PolicyMatch::Any => true,
-                PolicyMatch::Never => false,
-            };
-            let mut axes = self.axes.iter().zip(values);
-            axes.any(|(axis, value)| {
-                axis.keys
-                    .iter()
-                    .any(|k| k.key == *key && has(&k.texts[*value]))
-            }) || key == POLICY && has_policy
-        })
+        rule.conditions.iter().all(
+            |Change {
+                 key,
+                 values: wanted,
+                 ..
+             }| {
+                let has = |text: &str| wanted.iter().any(|it| it.label == text);
+                let has_policy = match policy {
+                    PolicyMatch::Label(label) => has(label),
+                    PolicyMatch::Any => true,
+                    PolicyMatch::Never => false,
+                };
+                let mut axes = self.axes.iter().zip(values);
+                axes.any(|(axis, value)| {
+                    axis.keys
+                        .iter()
+                        .any(|k| k.key == *key && has(&k.values[*value].label))
+                }) || key == POLICY && has_policy
+            },
+        )
     }
 
     /// Returns whether the rules keep a point. Without a policy, returns whether they may keep any
@@ -134,8 +145,11 @@ impl SweepFile {
                 .iter()
                 .find(|condition| condition.key == key)
         };
-        let by_label = condition_on(POLICY)
-            .is_some_and(|condition| points.iter().any(|p| condition.texts.contains(&p.label)));
+        let by_label = condition_on(POLICY).is_some_and(|condition| {
+            points
+                .iter()
+                .any(|p| condition.labels().contains(&&*p.label))
+        });
         // A point and its baseline have the same group key.
         let group_key = |point: &PlannedPoint| {
             let axes = self.axes.iter().zip(self.value_indices(point.combination));
@@ -290,11 +304,7 @@ impl<'f> ErrorList<'f> {
             if condition.values.len() > 1 {
                 let message =
                     ErrorMessage::new("matches several points").allowed("one value per key");
-                errors.push(sweep_error(
-                    "baseline",
-                    Some(&condition.key_location),
-                    message,
-                ));
+                errors.push(sweep_error("baseline", Some(condition.location()), message));
             }
         }
         if errors.is_empty() && points == 0 {
@@ -329,7 +339,8 @@ impl<'f> ErrorList<'f> {
                     let mut places = axis
                         .keys
                         .iter()
-                        .map(|key| &key.values[*value].location.span);
+                        .filter(|key| key.is_in_file())
+                        .map(|key| &key.values[*value].value().location.span);
                     places.any(|place| place.start <= span.start && span.end <= place.end)
                 };
                 Some((i, (0..axis.keys[0].values.len()).find(within)?))
@@ -339,8 +350,8 @@ impl<'f> ErrorList<'f> {
             culprit
                 .is_none_or(|(axis, value)| self.file.value_indices(**combination)[axis] == value)
         };
-        let mut options = self.file.axes.iter().flat_map(|axis| &axis.option);
-        if !options.any(|option| option.origin() == error.origin)
+        let mut options = self.file.keys().filter(|key| !key.arguments.is_empty());
+        if !options.any(|key| error.origin == Origin::Option(key.option.clone()))
             && repeated.count < self.visited.iter().filter(has_value).count()
         {
             let varied = axes()
@@ -352,7 +363,7 @@ impl<'f> ErrorList<'f> {
             let context = varied.flat_map(|((_, axis), value)| {
                 axis.keys
                     .iter()
-                    .map(move |key| format!("{} = {}", key.key, key.texts[value]))
+                    .map(move |key| format!("{} = {}", key.key, key.values[value].label))
             });
             let context = context.collect::<Vec<_>>().join(", ");
             error.problem = format!("{} (with {context})", error.problem);
@@ -361,13 +372,8 @@ impl<'f> ErrorList<'f> {
     }
 
     /// Returns errors if a condition of a rule names a key or a value that no point has.
-    fn check_condition(&self, rule: &str, condition: &KeyValues) -> Vec<ConfigError> {
-        let KeyValues {
-            key,
-            key_location: key_place,
-            values,
-            texts,
-        } = condition;
+    fn check_condition(&self, rule: &str, condition: &Change) -> Vec<ConfigError> {
+        let key = &condition.key;
         let path = format!("{rule}.{key}");
         let axis = self.file.keys().find(|axis| axis.key == *key);
         if axis.is_none() && key != POLICY {
@@ -377,36 +383,30 @@ impl<'f> ErrorList<'f> {
                 .map(|key| key.key.as_str())
                 .filter(|key| *key != POLICY);
             let keys: Vec<&str> = keys.chain([POLICY]).collect();
-            let error = sweep_error(
-                &path,
-                Some(key_place),
-                ErrorMessage::new("no axis has this key"),
-            );
-            let error = error.allowed(keys.join(", "));
+            let error = condition
+                .error(&path, "no axis has this key")
+                .allowed(keys.join(", "));
             return vec![ConfigError {
                 fix: did_you_mean(key, &keys),
                 ..error
             }];
         }
         let policies = self.policies.iter().filter(|_| key == POLICY);
-        let known = axis.iter().flat_map(|axis| &axis.texts).chain(policies);
-        let known = unique(known.map(String::as_str));
+        let known = axis.map(Change::labels).unwrap_or_default();
+        let known = unique(known.into_iter().chain(policies.map(String::as_str)));
         // If no scenario could be parsed, the policies are unknown and cannot be checked.
         let is_unknown =
             |text: &str| !self.file.is_narrowed && !known.is_empty() && !known.contains(&text);
-        let unknown = texts
-            .iter()
-            .zip(values)
-            .filter(|(text, _)| is_unknown(text));
-        let error = |(text, node): (&String, &TomlNode)| {
+        let unknown = condition.values.iter().filter(|it| is_unknown(&it.label));
+        let error = |value: &ChangeValue| {
             let error = sweep_error(
                 &path,
-                Some(&node.location),
+                Some(&value.value().location),
                 ErrorMessage::new("the axis does not have this value"),
             );
             let allowed = format!("a value of the axis: {}", known.join(", "));
             ConfigError {
-                fix: did_you_mean(text, &known),
+                fix: did_you_mean(&value.label, &known),
                 ..error.allowed(allowed)
             }
         };

@@ -35,8 +35,5 @@ function showRun({ errors, text = errors[0].text, replications, rows = [] }) {
   $('#compared').hidden = false;
   $('#runs').textContent = replications ? pluralize(replications, 'replication') : '';
   $('#ranking').replaceChildren(...withCodeSpans(text));
-  const table = rows.map(({ policy, error_rate, p99 }) => tableRow(policy, error_rate, p99));
-  $('#results').replaceChildren(
-    ...(rows.length ? [tableRow('Policy', 'Errors', 'p99'), ...table] : []),
-  );
+  $('#results').replaceChildren(...rows.map(cells => tableRow(...cells)));
 }

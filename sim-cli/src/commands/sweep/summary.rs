@@ -1,16 +1,10 @@
-//! Reports the failed runs of a sweep, and formats its results as JSON.
+//! Reports the failed runs of a sweep, and the end of a shard.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-
-use lbsim_report::analysis::comparison::Grid;
 use lbsim_report::format::facts::Facts;
-use lbsim_report::format::metrics::shown;
+
 use lbsim_report::format::number::pluralize;
 use lbsim_report::format::style;
-use lbsim_report::json::comparison::ConclusionsJson;
-use lbsim_report::json::experiments::ExplanationJson;
-use lbsim_report::json::point::PointJson;
+
 use lbsim_report::json::versioned_line;
 use lbsim_runner::memory;
 use lbsim_runner::runs::{FailedRun, Runs};
@@ -19,42 +13,10 @@ use lbsim_runner::sweep::plan::Plan;
 use serde::Serialize;
 use sim_core::UserError;
 
-use crate::commands::pipeline::CommandResults;
 use crate::terminal::print_status;
 
 /// The maximum number of failed runs that are listed.
 const MAX_FAILURES: usize = 5;
-
-/// The output of `lbsim sweep --json`.
-#[derive(Serialize)]
-struct SweepSummary<'a> {
-    name: &'a str,
-    /// The results directory.
-    out: String,
-    runs: usize,
-    failed: usize,
-    points: Vec<SweepPoint<'a>>,
-    #[serde(flatten)]
-    conclusions: ConclusionsJson<'a>,
-    /// The warnings of the screen. Their wording may change.
-    warnings: Vec<String>,
-    /// The experiments of `--why`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    why: Option<ExplanationJson<'a>>,
-}
-
-/// One point of a [`SweepSummary`].
-#[derive(Serialize)]
-struct SweepPoint<'a> {
-    point: usize,
-    /// The value of each axis, by its key.
-    axes: BTreeMap<&'a String, &'a String>,
-    policy: &'a str,
-    replications: usize,
-    failed: usize,
-    #[serde(flatten)]
-    summary: PointJson,
-}
 
 /// Prints the errors of the first few failed runs to standard error.
 pub fn print_failures(plan: &Plan, runs: &Runs) {
@@ -77,34 +39,6 @@ pub fn print_failures(plan: &Plan, runs: &Runs) {
             pluralize(more as u64, "more run")
         ));
     }
-}
-
-/// Formats the results as one line of JSON.
-pub fn json(command: &CommandResults<'_>, out: &Path) -> String {
-    let results = &command.results;
-    let metrics = results.reported_metrics();
-    let points = results
-        .points
-        .iter()
-        .enumerate()
-        .map(|(index, point)| SweepPoint {
-            point: index,
-            axes: results.axes.iter().zip(&point.axis_values).collect(),
-            policy: &point.policy,
-            replications: point.runs.len(),
-            failed: point.failed_runs(),
-            summary: PointJson::new(point, &metrics),
-        });
-    versioned_line(&SweepSummary {
-        name: &results.name,
-        out: out.display().to_string(),
-        runs: results.runs().count(),
-        failed: results.failed_runs(),
-        points: points.collect(),
-        conclusions: ConclusionsJson::new(&Grid::new(results), shown(results)[0]),
-        warnings: command.warnings(),
-        why: command.explanation.as_ref().map(ExplanationJson::new),
-    })
 }
 
 /// The output of `lbsim sweep --shard I/N --json`.

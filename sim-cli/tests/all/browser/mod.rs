@@ -351,8 +351,9 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     page.wait("!scenarioErrors.length");
 
     // After two seconds, the page shows the same results as `lbsim run`.
-    let shown = page
-        .wait("[...document.querySelectorAll('#results td')].map(cell => cell.textContent).join()");
+    let shown = page.wait(
+        "[...document.querySelectorAll('#results td')].map(cell => cell.textContent).join('|')",
+    );
     let text = page.wait(
         "[...document.querySelector('#toml').children].map(line => line.textContent).join('\\n')",
     );
@@ -360,20 +361,12 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     let run = Command::new(LBSIM)
         .arg("run")
         .arg(&file)
-        .arg("--json")
         .output()
         .expect("lbsim");
-    let run: Value = serde_json::from_slice(&run.stdout).expect("JSON");
-    for policy in ["round_robin", "two_choices"] {
-        let p99 = run["policies"][policy]["metrics"]["latency_ms_p99"]["mean"]
-            .as_f64()
-            .expect("a mean");
-        let shown = shown.as_str().expect("text");
-        assert!(
-            shown.contains(&lbsim_report::format::number::millis(p99)),
-            "{policy}: {p99}, {shown}"
-        );
-    }
+    let screen = String::from_utf8(run.stdout).expect("text");
+    let cells: Vec<&str> = shown.as_str().expect("text").split('|').collect();
+    assert!(cells.len() >= 6, "{cells:?}");
+    crate::sandbox::assert_contains(&screen, &cells);
 
     // Sliders show each proxy's own values. A slider that affects no side is disabled.
     let hangs = SCENARIO
@@ -420,12 +413,14 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
         .output()
         .expect("lbsim");
     let run: Value = serde_json::from_slice(&run.stdout).expect("JSON");
-    let unfinished = run["policies"]["haproxy"]["metrics"]["in_flight"]["mean"]
-        .as_f64()
-        .expect("a count");
+    let mut points = run["points"].as_array().expect("points").iter();
+    let metrics = &points
+        .find(|it| it["policy"] == "haproxy")
+        .expect("a point")["metrics"];
+    let unfinished = metrics["in_flight"]["mean"].as_f64().expect("a count");
     assert!(unfinished > 10.0, "{unfinished}");
     wait_for_sentence(&mut page, &[r"\d+", "0", &unfinished.to_string()]);
-    let error_rate = run["policies"]["haproxy"]["metrics"]["error_rate"]["mean"].as_f64();
+    let error_rate = metrics["error_rate"]["mean"].as_f64();
     let error_rate = lbsim_report::format::number::percentage(error_rate.expect("a rate"));
     assert_eq!(page.run(counters)[1], error_rate);
 

@@ -9,17 +9,22 @@ settings! {
     pub struct GossipConfig {
         /// Mean time between the gossip rounds of one load balancer. There is no gossip without a
         /// `[gossip]` table.
-        "interval" => interval_ns: Nanos = 200 * MILLISECOND, INTERVAL;
+        "interval" => interval_ns: Nanos = 200 * MILLISECOND,
+            Assumed(&[(Counter::Gossip, Times(0.25))], INTERVAL);
         /// Random variation of the interval. Each gap is interval x U(1 - jitter, 1 + jitter).
         "jitter" => jitter: f64 = 0.0, at_least(0.0).below(1.0), "0";
         /// Timing of the rounds. `spread`: each load balancer has its own phase. `together`: all
         /// start at the same moment. `poisson`: gaps are exponentially distributed.
         "rounds" => rounds: GossipRounds = GossipRounds::Spread, OneOf;
         /// Number of peers contacted per round, chosen at random each time.
-        "fanout" => fanout: u32 = 1, WithRangeText("1 to nodes.count - 1", count(..).with_unit("nodes"));
+        "fanout" => fanout: u32 = 1,
+            Assumed(&[
+                (Counter::Gossip, Times(2.0)),
+            ], WithRangeText("1 to nodes.count - 1", count(..).with_unit("nodes")));
         /// Direction of an exchange: to the peer (`push`), from it (`pull`), or both (`push_pull`).
         /// `push_pull` needs the fewest rounds but more messages per round.
-        "mode" => mode: GossipMode = GossipMode::PushPull, OneOf;
+        "mode" => mode: GossipMode = GossipMode::PushPull,
+            Assumed(&[(Counter::Gossip, To("push"))], OneOf);
         /// What a message contains. `delta`: the heartbeats that the peer lacks. `full`: the newest
         /// heartbeat of every server. `status`: only changes of status (down, up, joined, draining,
         /// capacity), as the monitors of `heartbeat.fanout.monitors` report them. Only `status`

@@ -94,6 +94,21 @@ pub struct Metric {
 }
 
 impl Metric {
+    /// Returns whether the values are times.
+    pub fn is_time(&self) -> bool {
+        ["ms", "s"].contains(&self.unit)
+    }
+
+    /// Returns whether it counts events over a whole run.
+    pub fn is_count(&self) -> bool {
+        self.is_integer && !self.is_time() && self.unit != "servers"
+    }
+
+    /// Returns whether the values are fractions, which are shown as percentages.
+    pub fn is_fraction(&self) -> bool {
+        self.unit == MetricId::ErrorRate.metric().unit
+    }
+
     /// Computes the value for a run. Returns `None` if it is unknown.
     pub fn compute(&self, scenario: &Scenario, result: &RunResult) -> Option<f64> {
         match self.id {
@@ -146,7 +161,9 @@ impl MetricId {
 
     /// Returns whether the end of a run can make the value a lower bound.
     pub fn can_be_censored(self) -> bool {
-        self.error_rate_of_latency().is_some() || matches!(self, Self::Errors | Self::DowntimeS)
+        self.error_rate_of_latency().is_some()
+            || self.needs_steady_state()
+            || matches!(self, Self::Errors | Self::DowntimeS)
     }
 
     /// Returns which percentile of the request latency this is, or `None` for any other metric.

@@ -9,6 +9,7 @@ use super::least_loaded::LeastLoaded;
 use crate::policy::common::ranking::{Ranking, TieBreak};
 use crate::policy::prelude::*;
 use crate::policy::view::View;
+use crate::settings::prelude::{Assumed, Counter, To};
 use crate::util::rng::distinct_pair;
 
 settings! {
@@ -26,7 +27,8 @@ settings! {
         /// exact but ignore other load balancers. `reported`: the load in the last heartbeat, which
         /// may be stale. `combined`: the reported load, corrected for this load balancer's requests
         /// since then.
-        "signal" => signal: LoadMetric = LoadMetric::Combined, OneOf;
+        "signal" => signal: LoadMetric = LoadMetric::Combined,
+            Assumed(&[(Counter::HeartbeatPick, To("own"))], OneOf);
         /// How to choose among servers with equal loads: at random, or the first one drawn.
         "ties" => ties: DrawTies = DrawTies::Random, OneOf;
         /// Skip servers whose estimated load has reached their capacity.

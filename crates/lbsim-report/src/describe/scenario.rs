@@ -1,20 +1,19 @@
-//! Describes what a scenario simulates, as `lbsim check` and `lbsim run` print it.
+//! Describes what a scenario simulates, as `lbsim check` and `--verbose` print it.
 
 use std::iter::once;
 
-use lbsim_runner::results::Point;
 use lbsim_runner::study::Study;
 use sim_core::config::{
-    Arrivals, Avoid, Bottleneck, EjectionCap, FaultKind, HealthConfig, OutlierAction, PolicyConfig,
-    RequestKind, Scenario, ServerGroup, StickyBy,
+    Avoid, Bottleneck, EjectionCap, HealthConfig, OutlierAction, PolicyConfig, RequestKind,
+    Scenario, ServerGroup, StickyBy,
 };
-use sim_core::metrics::{MetricId, memory};
+use sim_core::metrics::memory;
 use sim_core::settings::one_of::SettingsEnum;
-use sim_core::util::format::unique;
-use sim_core::util::time::{Nanos, seconds};
+
+use sim_core::util::time::Nanos;
 
 use crate::format::facts::Facts;
-use crate::format::join_truncated;
+
 use crate::format::number::{
     self, duration, format_rounded_duration, group_digits, percentage, pluralize,
 };
@@ -24,109 +23,10 @@ const MIN_NOTABLE_PEAK: f64 = 0.01;
 /// Maximum number of lines under one label.
 const MAX_LINES: usize = 12;
 
-/// Describes a simulated scenario in a few rows. `size` is its [`common_setup`].
-pub fn overview(study: &Study, size: &str) -> Facts {
-    Facts::new()
-        .row("Scenario", format!("{}: {size}", study.name))
-        .rows("Load", describe_load_peaks(study))
-        .rows("Warning", describe_mistakes(study))
-}
-
-/// Describes in one line what `points` have in common: the fleet, the load and the runs.
-pub fn common_setup(points: &[&Point]) -> String {
-    let scenarios: Vec<_> = points.iter().map(|point| &point.study.scenario).collect();
-    let scenarios = &scenarios[..];
-    let mut parts = describe_size(scenarios);
-    parts.extend(describe_measured_rate(points));
-    let counts = || points.iter().map(|point| point.runs.len() as u64);
-    let mut runs = match (counts().min().unwrap_or(0), counts().max().unwrap_or(0)) {
-        (min, max) if min == max => pluralize(max, "run"),
-        (min, max) => format!("{min} to {max} runs"),
-    };
-    let durations_ns = || scenarios.iter().map(|scenario| scenario.duration_ns);
-    runs.extend(match durations_ns().min().zip(durations_ns().max()) {
-        Some((min, max)) if min < max => {
-            Some(format!(" of {} to {}", duration(min), duration(max)))
-        }
-        equal => equal.map(|(ns, _)| format!(" of {}", duration(ns))),
-    });
-    parts.push(runs);
-    parts.join(", ")
-}
-
-/// Describes the request rate that closed-loop clients reached. Returns `None` if there are none.
-pub(super) fn describe_measured_rate(points: &[&Point]) -> Option<String> {
-    if points.iter().any(|it| count_clients(&it.study) == 0) {
-        return None;
-    }
-    let rates = points.iter().filter_map(|point| {
-        let window = point.study.window();
-        Some(point.mean(MetricId::Arrived)? / seconds(window.end - window.start))
-    });
-    let low = number::count(rates.clone().reduce(f64::min)?);
-    let high = number::count(rates.reduce(f64::max)?);
-    Some(format!(
-        "{} req/s measured",
-        unique([low, high].into_iter()).join(" to ")
-    ))
-}
-
 /// Returns the number of closed-loop clients. Their rate depends on the latency, so only a run tells it.
-fn count_clients(scenario: &Scenario) -> u64 {
+pub(super) fn count_clients(scenario: &Scenario) -> u64 {
     let loops = scenario.closed_loops().flatten();
     loops.map(|it| u64::from(it.clients)).sum()
-}
-
-/// Describes the speed of each server group of a sweep. Returns `None` unless all its scenarios
-/// have the same groups and their service times are known.
-pub(super) fn common_groups(scenarios: &[&Scenario]) -> Option<String> {
-    let groups = common(scenarios, |scenario| {
-        let groups = scenario.servers.iter();
-        let groups = groups.map(|group| (group.count, group.service_time.mean_ns() / group.speed));
-        let is_known = !matches!(scenario.workload.arrivals, Arrivals::Trace(_));
-        is_known.then(|| groups.collect::<Vec<_>>())
-    })??;
-    let describe = |(count, mean_ns): &(u32, f64)| {
-        let servers = pluralize((*count).into(), "server");
-        format!("{} on {servers}", format_rounded_duration(*mean_ns))
-    };
-    let groups: Vec<String> = groups.iter().map(describe).collect();
-    Some(format!("mean service time {}", join_truncated(&groups)))
-}
-
-/// Describes the faults of a sweep. Returns no lines unless all its scenarios have the same.
-pub(crate) fn common_faults(scenarios: &[&Scenario]) -> Vec<String> {
-    truncate(common(scenarios, Scenario::describe_faults).unwrap_or_default())
-}
-
-/// Returns a property of the scenarios if it is the same in all of them.
-fn common<T: PartialEq>(scenarios: &[&Scenario], property: fn(&Scenario) -> T) -> Option<T> {
-    let mut values = scenarios.iter().map(|scenario| property(scenario));
-    let first = values.next()?;
-    values.all(|value| value == first).then_some(first)
-}
-
-/// Lists the load balancers, the servers and the load, as far as the scenarios agree on them.
-fn describe_size(scenarios: &[&Scenario]) -> Vec<String> {
-    let nodes = common(scenarios, |scenario| scenario.nodes.count);
-    let servers = common(scenarios, Scenario::configured_count);
-    let load = common(scenarios, |scenario| {
-        (scenario.offered_per_s(), scenario.capacity_per_s())
-    });
-    let parts = [
-        nodes.map(|nodes| pluralize(nodes.into(), "load balancer")),
-        servers.map(|servers| pluralize(servers.into(), "server")),
-        match load {
-            _ if scenarios.iter().any(|it| count_clients(it) > 0) => {
-                common(scenarios, describe_mean_load)
-            }
-            Some(_) => Some(describe_mean_load(scenarios[0])),
-            None => common(scenarios, Scenario::offered_per_s)
-                .flatten()
-                .map(number::rate),
-        },
-    ];
-    parts.into_iter().flatten().collect()
 }
 
 /// Describes a scenario in full. The rows include the load relative to the capacity, the targets of
@@ -144,12 +44,26 @@ pub fn summary(study: &Study) -> Facts {
         format!("{replications}, seed {seed}"),
         format!("{length} each, including a warm-up of {warmup}"),
     ];
-    let round_trip = duration(study.network.round_trip_ns().round() as Nanos);
-    let network =
-        format!("{round_trip} round trip between load balancer and server (`network.node_server`)");
+    let network = &study.network;
+    let inside_ns = network.node_server.mean_ns() + network.server_node.mean_ns();
+    let round_trip = |ns: f64, between: &str| {
+        format!(
+            "{} round trip between {between}",
+            duration(ns.round() as Nanos)
+        )
+    };
+    let crossing = network
+        .between_zones
+        .iter()
+        .map(|it| round_trip(2.0 * it.mean_ns(), "zones (`network.between_zones`)"));
+    let network = once(round_trip(
+        inside_ns,
+        "load balancer and server (`network.node_server`)",
+    ))
+    .chain(crossing);
     let groups = study.servers.iter().enumerate();
     let groups = groups.flat_map(|(index, group)| describe_group(study, index, group));
-    let load = once(describe_mean_load(study)).chain(describe_load_peaks(study));
+    let load = once(describe_mean_load(study)).chain(describe_peak(study));
     let policy_names: Vec<&str> = policies.iter().map(PolicyConfig::name).collect();
     let proxies = (0..policies.len()).filter_map(|policy| describe_proxy(study, policy));
     let mut facts = Facts::new()
@@ -157,7 +71,7 @@ pub fn summary(study: &Study) -> Facts {
         .row("Fleet", describe_fleet(study))
         .rows("Servers", truncate(groups))
         .rows("Zones", truncate(describe_zones(study)))
-        .row("Network", network)
+        .rows("Network", network)
         .rows("Load", load)
         .rows(
             "Requests",
@@ -177,7 +91,6 @@ pub fn summary(study: &Study) -> Facts {
     let bounds = study.expect.len() as u64;
     facts
         .rows("Faults", truncate(study.describe_faults()))
-        .rows("Warning", describe_mistakes(study))
         .rows("Runs", runs)
         .rows(
             "Checks",
@@ -208,7 +121,7 @@ fn describe_fleet(scenario: &Scenario) -> String {
 }
 
 /// Describes the mean request rate: `28,000 req/s (70% of capacity)`, or `50 closed-loop clients`.
-fn describe_mean_load(scenario: &Scenario) -> String {
+pub(super) fn describe_mean_load(scenario: &Scenario) -> String {
     if let clients @ 1.. = count_clients(scenario) {
         let clients = pluralize(clients, "closed-loop client");
         return match scenario.open_loop_per_s() {
@@ -237,28 +150,12 @@ fn describe_rate(scenario: &Scenario, rate: f64) -> String {
     )
 }
 
-/// Describes a notable peak of the load, and any zone that is overloaded.
-fn describe_load_peaks(scenario: &Scenario) -> Vec<String> {
-    let (Some(rate), 0) = (scenario.offered_per_s(), count_clients(scenario)) else {
-        return Vec::new();
-    };
-    let capacity = scenario.capacity_per_s();
-    let mut lines = Vec::new();
-    if let Some((peak, when)) = scenario.peak_per_s()
-        && peak - rate > MIN_NOTABLE_PEAK * capacity
-    {
-        lines.push(format!("peak of {} {when}", describe_rate(scenario, peak)));
-    }
-    for (zone, traffic_share, capacity_share) in scenario.zone_shares() {
-        let load = traffic_share * rate / (capacity_share * capacity);
-        if load >= 1.0 {
-            let load = percentage(load);
-            lines.push(format!(
-                "traffic in zone {zone} is {load} of that zone's capacity"
-            ));
-        }
-    }
-    lines
+/// Describes the peak of the load, if it is notable.
+pub(super) fn describe_peak(scenario: &Scenario) -> Option<String> {
+    let (rate, (peak, when)) = scenario.offered_per_s().zip(scenario.peak_per_s())?;
+    let is_notable =
+        count_clients(scenario) == 0 && peak - rate > MIN_NOTABLE_PEAK * scenario.capacity_per_s();
+    is_notable.then(|| format!("peak of {} {when}", describe_rate(scenario, peak)))
 }
 
 fn describe_heartbeats(scenario: &Scenario) -> String {
@@ -455,58 +352,6 @@ fn describe_stickiness(scenario: &Scenario) -> Option<&'static str> {
     })
 }
 
-/// Warns of settings that are valid but probably do not do what the user wants.
-pub fn describe_mistakes(scenario: &Scenario) -> Vec<String> {
-    let names = |include: fn(&PolicyConfig) -> bool| {
-        let policies = scenario.policies.iter().filter(|policy| include(policy));
-        policies
-            .map(PolicyConfig::name)
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
-    let mut lines = Vec::new();
-    if let Some(age_ns) = scenario.required_failure_timeout_ns() {
-        lines.push(format!(
-            "Healthy servers will be marked as down, because a heartbeat can be {} old when the \
-             next one arrives. Set `heartbeat.failure_timeout` above that.",
-            duration(age_ns)
-        ));
-    }
-    let loses_nodes = scenario.faults.iter().any(|fault| {
-        matches!(
-            fault.kind,
-            FaultKind::NodeCrash { .. } | FaultKind::NodeLeave { .. }
-        )
-    });
-    if loses_nodes && scenario.has_status_gossip() && scenario.membership.is_none() {
-        lines.push(
-            "Nothing replaces a monitor that is down, so a server without monitors can fail \
-             unnoticed. Add `[membership]`."
-                .to_owned(),
-        );
-    }
-    let (workload, hashing) = (
-        &scenario.workload,
-        names(|policy| policy.requirements().keys),
-    );
-    if workload.closed_loop.is_some() && workload.sessions.is_none() && !hashing.is_empty() {
-        lines.push(format!(
-            "Each request of a client has a different key, so clients do not stay on one server \
-             with {hashing}. Set `workload.sessions = {{}}` to give each client one key."
-        ));
-    }
-    let (mut faults, proxies) = (
-        scenario.faults.iter(),
-        names(|policy| policy.system().is_some()),
-    );
-    if faults.any(|fault| fault.kind.affects_only_heartbeats()) && !proxies.is_empty() {
-        lines.push(format!(
-            "Heartbeat faults have no effect on {proxies}, because real proxies use no heartbeats."
-        ));
-    }
-    lines
-}
-
 /// Describes the limits on retries and hedges.
 fn describe_attempts(scenario: &Scenario) -> Facts {
     let describe = |key: &str, max: u32, budget_ppm: Option<u32>| {
@@ -628,15 +473,23 @@ mod tests {
     /// The mean load hides a peak. This fleet can serve 2,000 req/s, and the run lasts 2 s.
     #[test]
     fn only_a_notable_peak_is_mentioned() {
-        let overviews = [
-            "{ diurnal = { mean = '60%', amplitude = 0.9, period = '2s' } }",
-            "{ ramp = { from = '20%', to = '90%', over = '2s' } }",
-            "{ ramp = { from = '70%', to = '71%', over = '2s' } }",
-        ]
-        .map(|arrivals| {
-            let scenario = small_study("workload.arrivals", arrivals);
-            overview(&scenario, &describe_size(&[&scenario]).join(", ")).to_string()
-        });
-        insta::assert_snapshot!("peaks", style::plain(&overviews.join("\n")));
+        for (arrivals, expected) in [
+            (
+                "{ diurnal = { mean = '60%', amplitude = 0.9, period = '2s' } }",
+                Some("peak of 2,280 req/s (114%"),
+            ),
+            (
+                "{ ramp = { from = '20%', to = '90%', over = '2s' } }",
+                Some("peak of 1,800 req/s (90%"),
+            ),
+            ("{ ramp = { from = '70%', to = '71%', over = '2s' } }", None),
+        ] {
+            let peak = describe_peak(&small_study("workload.arrivals", arrivals));
+            assert_eq!(
+                peak.as_deref()
+                    .and_then(|it| it.split(" of capacity").next()),
+                expected
+            );
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! The names of axes, of their values and of policy parameters in tables and figures.
 
-use crate::analysis::comparison::{Dimension, Grid};
-use lbsim_runner::results::Point;
+use crate::analysis::comparison::Dimension;
+use crate::analysis::report::{Report, Row};
+use crate::format::join_truncated;
 use lbsim_runner::sweep::file::FAULTS;
 use lbsim_runner::sweep::values::parse_value;
 use sim_core::config::{Fault, PolicyConfig, Scenario};
@@ -12,9 +13,9 @@ use sim_core::util::format::unique;
 const MAX_VALUE_CHARS: usize = 24;
 
 /// Names an axis of a grid in words. An uncommon axis keeps its key.
-pub fn axis<'k>(key: &'k str, grid: &Grid<'_>) -> &'k str {
-    let has_one_group = grid.points().all(|point| point.study.servers.len() == 1);
-    match key {
+pub fn axis<'d>(report: &Report, dimension: &'d Dimension) -> &'d str {
+    let has_one_group = report.rows.iter().all(|row| row.study.servers.len() == 1);
+    match &*dimension.key {
         "nodes.count" => "load balancers",
         "heartbeat.interval" => "heartbeat interval",
         "heartbeat.failure_timeout" => "failure timeout",
@@ -26,20 +27,20 @@ pub fn axis<'k>(key: &'k str, grid: &Grid<'_>) -> &'k str {
         "servers.0.count" if has_one_group => "servers",
         "servers.0.concurrency" if has_one_group => "workers per server",
         "servers.0.service_time" if has_one_group => "service time",
-        _ => key,
+        key => key,
     }
 }
 
 /// Formats a value of a dimension. A fault is named by its kind and by what differs, and a long table
 /// becomes a number. [`footnotes`] spells them out.
-pub fn value(grid: &Grid<'_>, dimension: &Dimension<'_>, value: &str) -> String {
+pub fn value(report: &Report, dimension: &Dimension, value: &str) -> String {
     if dimension.key == FAULTS
-        && let Some(name) = name_faults(grid, dimension, value)
+        && let Some(name) = name_faults(report, dimension, value)
     {
         return name;
     }
     let text = compact(value);
-    match dimension.values.iter().position(|other| *other == value) {
+    match dimension.values.iter().position(|other| other == value) {
         Some(index) if value.starts_with(['{', '[']) && text.chars().count() > MAX_VALUE_CHARS => {
             format!("#{}", index + 1)
         }
@@ -49,30 +50,53 @@ pub fn value(grid: &Grid<'_>, dimension: &Dimension<'_>, value: &str) -> String 
 
 /// Names the values that a point has in `dimensions`: `round_robin, fault=crash`. Only the
 /// alternatives speak for themselves.
-pub fn point(grid: &Grid<'_>, dimensions: &[&Dimension<'_>], point: &Point) -> String {
-    let name = |dimension: &&Dimension<'_>| {
-        let label = value(grid, dimension, dimension.value_of(point));
+pub fn point(report: &Report, dimensions: &[&Dimension], point: usize) -> String {
+    let name = |dimension: &&Dimension| {
+        let label = value(report, dimension, dimension.value_of(point));
         if dimension.is_alternative() {
             label
         } else {
-            format!("{}={label}", axis(dimension.key, grid))
+            format!("{}={label}", axis(report, dimension))
         }
     };
     dimensions.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
+/// Names `points`, which must ascend, by the fewest dimensions that tell them from the others. Returns no
+/// name if they are all points.
+pub fn points(report: &Report, points: &[usize]) -> Vec<String> {
+    let dimensions = report.grid.deciding_dimensions(points);
+    let names = unique(points.iter().map(|it| point(report, &dimensions, *it)));
+    match (dimensions.len(), names.len()) {
+        (0, _) => Vec::new(),
+        (1, _) | (_, 1) => names,
+        _ => names.iter().map(|name| format!("({name})")).collect(),
+    }
+}
+
+/// Puts the names of the `chosen` points before a text, unless they are all points.
+pub fn with_points(report: &Report, chosen: &[usize], text: &str) -> String {
+    match &points(report, chosen)[..] {
+        [] => text.to_owned(),
+        names => format!("{}: {text}", join_truncated(names)),
+    }
+}
+
 /// Returns the kind of each fault of a scenario.
-pub fn fault_kinds(scenario: &Scenario) -> Vec<String> {
+fn fault_kinds(scenario: &Scenario) -> Vec<String> {
     let names = scenario.faults.iter().map(Fault::option_name);
     names.map(str::to_owned).collect()
 }
 
 /// Names the faults of one value of their axis: their kinds, with the settings in which they differ
 /// from other values of the same kinds. Returns `None` if that does not tell them apart.
-fn name_faults(grid: &Grid<'_>, axis: &Dimension<'_>, value: &str) -> Option<String> {
+fn name_faults(report: &Report, axis: &Dimension, value: &str) -> Option<String> {
     let scenario = |value: &str| {
-        let point = grid.points().find(|point| axis.value_of(point) == value)?;
-        Some(&point.study.scenario)
+        let point = report
+            .grid
+            .points()
+            .find(|point| axis.value_of(*point) == value)?;
+        Some(&report.rows[point].study.scenario)
     };
     let settings = |scenario: &Scenario| -> Vec<Vec<String>> {
         let written = scenario.to_value();
@@ -150,19 +174,20 @@ fn compact(text: &str) -> String {
 
 /// Spells out the values that are shown as numbers, and names the policy parameters that are not
 /// the defaults.
-pub fn footnotes(grid: &Grid<'_>) -> Vec<String> {
+pub fn footnotes(report: &Report) -> Vec<String> {
     let mut lines = Vec::new();
-    let followers = grid.dimensions().flat_map(|it| grid.followers(it));
+    let grid = &report.grid;
+    let followers = grid.dimensions().flat_map(|it| &it.followers);
     for dimension in grid.dimensions().chain(followers) {
         for text in &dimension.values {
-            let label = value(grid, dimension, text);
+            let label = value(report, dimension, text);
             if label.len() < compact(text).len() {
-                lines.push(format!("{} {label} is {text}", axis(dimension.key, grid)));
+                lines.push(format!("{} {label} is {text}", axis(report, dimension)));
             }
         }
     }
-    for policy in unique(grid.points().map(|point| &point.policy)) {
-        let mut points = grid.points().filter(|point| point.policy == *policy);
+    for policy in unique(report.rows.iter().map(|row| &row.policy)) {
+        let mut points = report.rows.iter().filter(|row| row.policy == *policy);
         let mut parameters = points.next().map(changed_parameters).unwrap_or_default();
         // The others are the values of an axis, or part of the policy's label.
         for other in points.map(changed_parameters) {
@@ -179,8 +204,8 @@ pub fn footnotes(grid: &Grid<'_>) -> Vec<String> {
 }
 
 /// Lists the parameters of a point's policy that differ from its defaults, as `key=value`.
-fn changed_parameters(point: &Point) -> Vec<String> {
-    let policy = point.config();
+fn changed_parameters(row: &Row) -> Vec<String> {
+    let policy = row.config();
     let defaults = if let Some(built_in) = PolicyConfig::resolve(policy.kind()) {
         built_in.param_list()
     } else {

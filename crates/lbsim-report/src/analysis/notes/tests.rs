@@ -1,4 +1,4 @@
-//! Tests each finding and warning on both sides of its threshold.
+//! Tests each note on both sides of its threshold.
 
 use std::sync::Arc;
 
@@ -8,22 +8,25 @@ use sim_core::util::time::SECOND;
 use super::*;
 use crate::analysis::test_points::{point, results};
 
+fn warnings(results: &Results) -> Vec<NoteKind> {
+    let notes = Report::new(results, Vec::new())
+        .notes
+        .into_iter()
+        .map(|note| note.kind);
+    notes
+        .filter(|kind| {
+            kind.level() == Level::Warning
+                && !matches!(
+                    kind,
+                    NoteKind::NoValue { .. } | NoteKind::KeysNotRead { .. }
+                )
+        })
+        .collect()
+}
+
 fn with_details(mut point: Point, details: RunResult) -> Point {
     point.runs[0].details = Some(Arc::new(details));
     point
-}
-
-#[test]
-fn session_moves_are_reported_from_one_percent() {
-    for (sticky, moves, is_reported) in [
-        ("sticky.by = 'cookie'", 0.01, true),
-        ("sticky.by = 'cookie'", 0.009, false),
-        ("", 0.5, false),
-    ] {
-        let changes = format!("workload.sessions.count = 10\n{sticky}");
-        let point = point(&changes, &[(MetricId::MovesPerSession, moves)]);
-        assert_eq!(sticky_session_moves(&point).is_some(), is_reported);
-    }
 }
 
 #[test]
@@ -71,7 +74,7 @@ fn a_policy_that_cannot_use_its_input_causes_a_warning() {
 fn a_limit_on_the_downtime_causes_a_warning_if_no_point_has_one() {
     let (limit, crash) = ("slo.downtime_s = '<= 5'", "faults = [{ crash = {} }]");
     for (changes, expected) in [
-        (["", limit], &[Warning::NoDowntime][..]),
+        (["", limit], &[NoteKind::NoDowntime][..]),
         ([crash, limit], &[]),
         (["", "slo.downtime_s = 'off'"], &[]),
     ] {
@@ -88,7 +91,7 @@ fn faults_outside_the_measurement_window_cause_warnings() {
             &[],
         )]))
     };
-    let too_early = Warning::FaultDuringWarmup {
+    let too_early = NoteKind::FaultDuringWarmup {
         fault_ns: SECOND,
         window_start_ns: 10 * SECOND,
     };
@@ -96,7 +99,7 @@ fn faults_outside_the_measurement_window_cause_warnings() {
         warn("at = '1s', for = '9s', crash.servers = '0..1'"),
         [too_early]
     );
-    let hidden = Warning::WarmupHidesFault {
+    let hidden = NoteKind::WarmupHidesFault {
         fault_ns: SECOND,
         window_start_ns: 10 * SECOND,
     };
@@ -107,7 +110,7 @@ fn faults_outside_the_measurement_window_cause_warnings() {
 
     // The restart of four servers takes 35 s, the failure timeout 0.35 s and the failover 1 s.
     let restart = "restart = { every = '10s', down = '5s', grace = '0s' }";
-    let unfinished = Warning::RunEndsEarly {
+    let unfinished = NoteKind::RunEndsEarly {
         required_ns: 100_350_000_000,
         duration_ns: 100 * SECOND,
         is_trace: false,
@@ -125,7 +128,7 @@ fn a_run_that_ends_before_its_trace_causes_a_warning() {
     ] {
         let trace = format!("workload.arrivals = {{ trace = {{ file = 'f', length = {keys} }} }}");
         assert_eq!(
-            check_durations(&[point(&trace, &[])]).is_some(),
+            !check_times(&point(&trace, &[])).is_empty(),
             warns,
             "{keys}"
         );
@@ -166,40 +169,6 @@ fn littles_law_is_only_checked_with_enough_data() {
 }
 
 #[test]
-fn shares_are_reported_beyond_a_ratio_and_beyond_chance() {
-    use sim_core::model::result::{RunResult, ServerResult};
-    let is_reported = |fewest: u64, most: u64| {
-        let server = |picks| ServerResult {
-            picks,
-            slot_ns: 8 * 100_000_000_000,
-            ..ServerResult::default()
-        };
-        // The last server was down, so its share does not count.
-        let servers = vec![
-            server(fewest),
-            server(most),
-            server(most),
-            ServerResult::default(),
-        ];
-        let mut point = point("", &[]);
-        point.runs[0].details = Some(std::sync::Arc::new(RunResult {
-            servers,
-            picks: fewest + 2 * most,
-            ..RunResult::default()
-        }));
-        ServerShares::for_point(&point).is_some()
-    };
-    assert_eq!(
-        [15_000, 15_001].map(|most| is_reported(10_000, most)),
-        [false, true]
-    );
-    assert_eq!(
-        [30, 29].map(|fewest| is_reported(fewest, 100)),
-        [false, true]
-    );
-}
-
-#[test]
 fn ejected_servers_count_as_healthy_unless_a_fault_sets_them_apart() {
     for (fault, is_healthy) in [
         ("fail_fast = { servers = '100%', share = 0.09 }", true),
@@ -210,10 +179,39 @@ fn ejected_servers_count_as_healthy_unless_a_fault_sets_them_apart() {
     ] {
         let changes = format!("faults = [{{ at = '1s', {fault} }}]");
         let point = point(&changes, &[(MetricId::EjectionsTotal, 3.0)]);
+        assert_eq!(ejects_only_healthy_servers(&point), is_healthy, "{fault}");
+    }
+}
+
+#[test]
+fn detection_times_get_a_warning_if_they_leave_out_missed_failures() {
+    for (missed, metric, has_warning) in [
+        (1.0, MetricId::DetectionMsMean, true),
+        (1.0, MetricId::DetectionMsP99, true),
+        (0.0, MetricId::DetectionMsMean, false),
+        // The maximum includes them.
+        (1.0, MetricId::DetectionMsMax, false),
+    ] {
+        let mut results = results(vec![point("", &[(MetricId::MissedFailuresTotal, missed)])]);
+        results.extra_metrics = vec![metric.metric()];
         assert_eq!(
-            healthy_ejections(&point),
-            is_healthy.then_some(3.0),
-            "{fault}"
+            warnings(&results).contains(&NoteKind::UndetectedFailures),
+            has_warning
         );
     }
+}
+
+#[test]
+fn a_note_names_the_points_that_have_it() {
+    let weights = "policy = 'round_robin'\nservers.1.weight = 2";
+    let points =
+        [weights, "", weights].map(|changes| point(changes, &[(MetricId::LatencyMsP99, 1.0)]));
+    let expected = Note {
+        kind: NoteKind::WeightsIgnored,
+        points: vec![0, 2],
+    };
+    assert_eq!(
+        Report::new(&results(points.into()), Vec::new()).notes,
+        [expected]
+    );
 }

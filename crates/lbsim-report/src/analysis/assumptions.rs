@@ -1,0 +1,326 @@
+//! Finds the defaults that may have decided a result.
+//!
+//! A default that is an assumption about the user's system declares the [`Counter`] of the events on which it
+//! acts. It is named if it is not stated, is read, and that counter is above 0. A default that follows from
+//! other keys is also named if it differs between the points.
+
+use std::collections::BTreeMap;
+
+use lbsim_runner::results::Point;
+use lbsim_runner::sweep::effects::Setting;
+use lbsim_runner::sweep::values::Quantity;
+use serde::Serialize;
+use sim_core::metrics::MetricId;
+use sim_core::settings::assumed::{Alternative, Counter};
+use sim_core::settings::path_covers;
+use sim_core::util::format::unique;
+
+/// The events that explain errors. A report counts them even if all their keys are stated.
+const HARMFUL: [Counter; 10] = [
+    Counter::NoServer,
+    Counter::OverLimit,
+    Counter::FullServer,
+    Counter::TimedOut,
+    Counter::Unfinished,
+    Counter::DownServer,
+    Counter::Lost,
+    Counter::ErrorResponse,
+    Counter::FalseFailure,
+    Counter::FalseSuspicion,
+];
+
+/// One kind of event that has occurred, and the defaults that act on it.
+#[derive(Debug, PartialEq, Serialize)]
+pub struct Assumption {
+    /// The events, or `None` for the defaults that are named only because they differ between the points.
+    pub counter: Option<Counter>,
+    /// The highest mean per run of any point. It is a rate for events that never stop.
+    pub count: f64,
+    /// The points in which the events have occurred.
+    pub points: Vec<usize>,
+    /// The defaults. Empty if the user has stated all keys that act on these events.
+    pub defaults: Vec<AssumedKey>,
+}
+
+/// A key that the user has not stated.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct AssumedKey {
+    /// Its path. `N` stands for several server groups.
+    pub key: String,
+    /// Its values in the points that read it, as `--set` takes them. Numbers ascend and come first.
+    pub values: Vec<String>,
+}
+
+/// Returns the mean number of these events in a run of `point`, or their rate if they never stop.
+pub(super) fn count(counter: Counter, point: &Point) -> f64 {
+    let mean = |id: MetricId| point.mean(id).unwrap_or(0.0);
+    let study = || point.study.resolved_for(point.policy_index);
+    let mean_if = |holds: bool, id| if holds { mean(id) } else { 0.0 };
+    match counter {
+        Counter::NoServer => (mean(MetricId::Rejected) - mean(MetricId::OverLimitTotal)).max(0.0),
+        Counter::OverLimit => mean(MetricId::OverLimitTotal),
+        // A server that sheds a request gives the same response.
+        Counter::FullServer => mean(MetricId::DispatchedFullTotal).max(mean(MetricId::Full)),
+        Counter::TimedOut => mean(MetricId::TimedOut),
+        Counter::AttemptTimedOut => mean(MetricId::AttemptsTimedOutTotal),
+        Counter::Unfinished => mean(MetricId::InFlight),
+        Counter::DownServer => {
+            mean(MetricId::DispatchedDeadTotal) + mean(MetricId::DispatchedCutTotal)
+        }
+        Counter::Lost => mean(MetricId::Lost),
+        Counter::ErrorResponse => mean(MetricId::ErrorResponses),
+        Counter::FalseFailure => mean(MetricId::FalseFailuresTotal),
+        Counter::FalseSuspicion => mean(MetricId::FalseSuspicionsTotal),
+        Counter::Ejection => mean(MetricId::EjectionsTotal),
+        Counter::Panic => mean(MetricId::PanicsTotal),
+        Counter::Retry => mean(MetricId::RetriedTotal),
+        Counter::RetryDenied => mean(MetricId::RetriesDeniedTotal),
+        Counter::Queued => mean(MetricId::QueuedTotal),
+        Counter::Connection => mean(MetricId::ConnectionsOpenedTotal),
+        Counter::HealthCheck => mean(MetricId::HealthChecksPerS),
+        Counter::Gossip => mean_if(study().gossip.is_some(), MetricId::PeerMessagesPerS),
+        Counter::ZonePick => mean_if(!point.study.zone_names().is_empty(), MetricId::Picks),
+        Counter::HeartbeatPick => {
+            let (needs, study) = (point.config().requirements(), study());
+            let reads_load = needs.heartbeats || needs.reported_load || needs.optional_load;
+            let gets_load =
+                study.heartbeat.is_on && study.has_load_reports() && !study.reports.oracle;
+            mean_if(reads_load && gets_load, MetricId::Picks)
+        }
+    }
+}
+
+/// Returns the alternatives to `setting` whose events have occurred in `point`. One that is the
+/// value in effect is left out: a limit that is off has not acted.
+pub(super) fn relevant_alternatives(
+    setting: &Setting,
+    point: &Point,
+) -> impl Iterator<Item = (Counter, Alternative)> {
+    setting
+        .doc
+        .acts_on
+        .iter()
+        .copied()
+        .filter(|(counter, alternative)| {
+            !matches!(alternative, Alternative::To(value) if *value == setting.value)
+                && count(*counter, point) > 0.0
+        })
+}
+
+/// Lists the assumptions in the order of their counters.
+pub(super) fn find(points: &[Point]) -> Vec<Assumption> {
+    let mut by_key: BTreeMap<(&str, &str), Vec<(&Setting, &Point)>> = BTreeMap::new();
+    let mut declared = Vec::new();
+    for point in points {
+        for setting in point.effects.settings.iter().filter(|it| !it.is_stated) {
+            let uses = by_key.entry((setting.doc.path, &setting.key)).or_default();
+            if uses.is_empty() {
+                declared.push((setting.doc.path, &*setting.key));
+            }
+            uses.push((setting, point));
+        }
+    }
+    let mut by_counter = BTreeMap::from(HARMFUL.map(|counter| (Some(counter), Vec::new())));
+    for (path, key) in declared {
+        let uses = &by_key[&(path, key)];
+        let exercised = uses
+            .iter()
+            .flat_map(|(setting, point)| relevant_alternatives(setting, point));
+        let exercised = unique(exercised.map(|(counter, _)| counter));
+        let mut counters = uses[0].0.doc.acts_on.iter().map(|(counter, _)| *counter);
+        let counter = counters.find(|counter| exercised.contains(counter));
+        let settings = || uses.iter().map(|(setting, _)| *setting);
+        let differs = list_values(settings().filter(|it| it.is_derived)).len() > 1;
+        if counter.is_some() || differs {
+            let named = settings().filter(|it| counter.is_some() || it.is_derived);
+            add_key(
+                by_counter.entry(counter).or_default(),
+                path,
+                key,
+                list_values(named),
+            );
+        }
+    }
+    let mut assumptions = Vec::new();
+    for (counter, keys) in by_counter {
+        let counts: Vec<f64> = counter
+            .iter()
+            .flat_map(|it| points.iter().map(|point| count(*it, point)))
+            .collect();
+        let highest = counts.iter().copied().fold(0.0, f64::max);
+        if highest > 0.0 || counter.is_none() {
+            assumptions.push(Assumption {
+                counter,
+                count: highest,
+                points: (0..counts.len())
+                    .filter(|point| counts[*point] > 0.0)
+                    .collect(),
+                defaults: keys.into_iter().map(|(_, key)| key).collect(),
+            });
+        }
+    }
+    assumptions.sort_by_key(|it| it.counter.is_none());
+    assumptions
+}
+
+/// Adds a key to those of one counter, each of which has its declared `path`. The same default of several
+/// server groups is one key, and a key stands for its table.
+fn add_key<'k>(
+    keys: &mut Vec<(&'k str, AssumedKey)>,
+    path: &'k str,
+    key: &str,
+    values: Vec<String>,
+) {
+    keys.retain(|(table, _)| *table == path || !path_covers(table, path));
+    let is_same = |(other, it): &&mut (&str, AssumedKey)| *other == path && it.values == values;
+    match keys.iter_mut().find(is_same) {
+        Some((_, same)) if path.starts_with("servers.N.") => path.clone_into(&mut same.key),
+        _ => keys.push((
+            path,
+            AssumedKey {
+                key: key.to_owned(),
+                values,
+            },
+        )),
+    }
+}
+
+fn list_values<'s>(settings: impl Iterator<Item = &'s Setting>) -> Vec<String> {
+    let mut values = unique(settings.map(|setting| &setting.value));
+    let number = |value: &str| Quantity::parse(value).map_or(f64::INFINITY, |it| it.number);
+    values.sort_by(|a, b| number(a).total_cmp(&number(b)));
+    values.into_iter().cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_runner::study::KEYS;
+
+    use super::*;
+    use crate::analysis::test_points::{Values, point};
+
+    /// Lists the assumptions as `counter: key=values`, for one point per entry of `changes`.
+    fn assumed(changes: &[&str], counts: Values<'_>) -> String {
+        let points: Vec<_> = changes.iter().map(|it| point(it, counts)).collect();
+        let describe = |it: &Assumption| {
+            let keys = it
+                .defaults
+                .iter()
+                .map(|it| format!(" {}={}", it.key, it.values.join(",")));
+            let counter = it
+                .counter
+                .map_or("Differs".to_owned(), |it| format!("{it:?}"));
+            format!("{counter}:{}", keys.collect::<Vec<_>>().concat())
+        };
+        find(&points)
+            .iter()
+            .map(describe)
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+
+    #[test]
+    fn a_default_is_named_if_it_is_unstated_is_read_and_its_events_have_occurred() {
+        use MetricId as Id;
+        for (changes, counted, expected) in [
+            ("", Id::Ok, ""),
+            (
+                "",
+                Id::DispatchedFullTotal,
+                "FullServer: servers.0.backlog=511 workload.timeout=off",
+            ),
+            (
+                "servers.1.count = 2\nworkload.timeout = '1s'",
+                Id::DispatchedFullTotal,
+                "FullServer: servers.N.backlog=511",
+            ),
+            (
+                "servers.0.backlog = 511\nworkload.timeout = 'off'",
+                Id::DispatchedFullTotal,
+                "FullServer:",
+            ),
+            (
+                "workload.timeout = '1s'",
+                Id::TimedOut,
+                "TimedOut: servers.0.backlog=511 workload.cancel_on_timeout=false",
+            ),
+            (
+                "servers.0.backlog = 1\nworkload.timeout = '1s'\nworkload.retries.max = 1",
+                Id::TimedOut,
+                "TimedOut: workload.cancel_on_timeout=false workload.retries.attempt_timeout=off",
+            ),
+            ("", Id::InFlight, "Unfinished: workload.timeout=off"),
+            (
+                "",
+                Id::Rejected,
+                "NoServer: panic_threshold=0 on_no_server=reject",
+            ),
+            ("faults = [{ crash = {} }]", Id::Lost, "Lost:"),
+            (
+                "faults = [{ node_crash = {} }]",
+                Id::Lost,
+                "Lost: nodes.failover_delay=1s",
+            ),
+            (
+                "faults = [{ crash = {} }]",
+                Id::DispatchedDeadTotal,
+                "DownServer: heartbeat.interval=100ms heartbeat.failure_timeout=350ms faults.0.crash.mode=exit",
+            ),
+            ("heartbeat = 'off'", Id::FalseFailuresTotal, "FalseFailure:"),
+            (
+                "outlier_detection.consecutive_failures = 3",
+                Id::EjectionsTotal,
+                "Ejection: outlier_detection.success_rate=on outlier_detection.max_ejected=0.1",
+            ),
+            (
+                "design = 'health_checks'",
+                Id::HealthChecksPerS,
+                "HealthCheck: health_checks.kind=request",
+            ),
+            (
+                "design = 'gossip'\ngossip.interval = '1s'",
+                Id::PeerMessagesPerS,
+                "Gossip: heartbeat.fanout.random=1 gossip.fanout=1 gossip.mode=push_pull",
+            ),
+            (
+                "policy = 'two_choices'",
+                Id::Picks,
+                "HeartbeatPick: policy.two_choices.signal=combined heartbeat.interval=100ms",
+            ),
+            ("policy = 'two_choices'\ndesign = 'registry'", Id::Picks, ""),
+            (
+                "policy = 'envoy'",
+                Id::OverLimitTotal,
+                "OverLimit: max_requests=1024",
+            ),
+        ] {
+            assert_eq!(
+                assumed(&[changes], &[(counted, 5.0)]),
+                expected,
+                "{changes}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_default_that_differs_between_the_points_is_named_with_all_its_values() {
+        let intervals = ["heartbeat.interval = '1s'", "heartbeat.interval = '100ms'"];
+        let timeouts = "heartbeat.failure_timeout=350ms,3500ms";
+        assert_eq!(assumed(&intervals, &[]), format!("Differs: {timeouts}"));
+        let counts = [(MetricId::FalseFailuresTotal, 1.0)];
+        assert_eq!(
+            assumed(&intervals, &counts),
+            format!("FalseFailure: {timeouts}")
+        );
+    }
+
+    /// Its values count as unstated, and the heading names all of them.
+    #[test]
+    fn the_built_in_scenario_states_no_assumed_key() {
+        let text = include_str!("../../../../data/fleet.toml");
+        let stated = sim_core::settings::TomlNode::built_in(text);
+        for key in KEYS.iter().filter(|key| !key.acts_on.is_empty()) {
+            assert!(!stated.has(&key.path.replace(".N.", ".0.")), "{}", key.path);
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Selects the metrics of a report.
+
+use lbsim_runner::results::{Point, Results, distinct};
+use sim_core::metrics::{Metric, MetricId};
+
+use super::comparison::{CapacityAxis, Grid, error_rate, exceeds_error_limit};
+
+/// The state of the service after an incident.
+pub const AFTERWARD: [MetricId; 2] = [
+    MetricId::AfterwardLatencyMsP99,
+    MetricId::AfterwardErrorRate,
+];
+/// The metrics that every row has, because headings and marks need them.
+const BASIC: [MetricId; 3] = [
+    MetricId::Arrived,
+    MetricId::ErrorRate,
+    MetricId::LatencyMsP99,
+];
+
+/// The metrics of a report, by their prominence.
+#[derive(Debug)]
+pub struct Selection {
+    /// The metrics of the tables and the figure. There is at least one, and the first sorts a ranking.
+    pub shown: Vec<&'static Metric>,
+    /// The number or the share of all errors, unless it is among `shown`. A latency can be low because
+    /// requests fail, so a list always has it.
+    pub errors: Option<&'static Metric>,
+    /// Whether `errors` is high enough at some point for a table and a chart of its own.
+    pub has_notable_errors: bool,
+    /// The other metrics of a sweep file. The figure has them too.
+    pub secondary: Vec<&'static Metric>,
+    /// Further metrics. A list has these and `secondary` if there is room.
+    pub minor: Vec<&'static Metric>,
+    /// The metrics of `--metric`.
+    pub requested: Vec<&'static Metric>,
+    /// The metrics of the JSON document: all, or those that a sweep file and the options name.
+    pub reported: Vec<&'static Metric>,
+    /// Those of `reported` whose features some point uses. They are the columns of `points.csv`.
+    pub used: Vec<&'static Metric>,
+    /// Whether `shown` has the default metrics of an incident.
+    pub is_incident: bool,
+}
+
+impl Selection {
+    /// Shows the metrics of `--metric`, or else the first of a sweep file, or else the defaults. Each metric
+    /// with a stated limit follows.
+    pub(super) fn new(results: &Results, grid: &Grid) -> Self {
+        let points = &results.points;
+        let has_incident = points.iter().any(|point| point.incident().is_some());
+        // The error rate of a run with an incident would depend on its length.
+        let errors = if has_incident {
+            MetricId::Errors
+        } else {
+            MetricId::ErrorRate
+        }
+        .metric();
+        let mut limited = results.limited_metrics();
+        limited.retain(|metric| match metric.id {
+            MetricId::ErrorRate | MetricId::SuccessRate => false,
+            // The downtime and the state afterward say how an incident compares with this limit.
+            MetricId::LatencyMsP99 => !has_incident,
+            MetricId::DowntimeS => has_incident,
+            _ => true,
+        });
+        let (mut shown, mut secondary) = (results.extra_metrics.clone(), Vec::new());
+        if shown.is_empty()
+            && let [first, others @ ..] = &results.metrics[..]
+        {
+            (shown, secondary) = (vec![*first], others.to_vec());
+        }
+        let is_incident = shown.is_empty() && has_incident;
+        if is_incident {
+            shown = select_for_incident(points);
+        } else if shown.is_empty() {
+            shown = select_for_steady_state(points, &limited);
+        }
+        let shown = distinct(shown.into_iter().chain(limited));
+        secondary.retain(|metric| shown.iter().all(|it| it.name != metric.name));
+        let mut minor: Vec<_> = select_minor(points, grid, has_incident).collect();
+        minor.retain(|metric| {
+            shown
+                .iter()
+                .chain(&secondary)
+                .all(|it| it.name != metric.name)
+        });
+        let counts_errors = |it: &&Metric| {
+            it.scope.is_none() && matches!(it.id, MetricId::Errors | MetricId::ErrorRate)
+        };
+        let lacks_errors = !shown.iter().any(counts_errors);
+        let is_harmed = |point: &Point| match point.incident() {
+            Some(_) => error_rate(point) > 0.0,
+            None => exceeds_error_limit(point),
+        };
+        let reported = results.reported_metrics();
+        Self {
+            errors: shown
+                .iter()
+                .all(|it| it.name != errors.name)
+                .then_some(errors),
+            has_notable_errors: lacks_errors && points.iter().any(is_harmed),
+            shown,
+            secondary,
+            minor,
+            requested: results.extra_metrics.clone(),
+            used: results.without_unused(reported.clone()),
+            reported,
+            is_incident,
+        }
+    }
+
+    /// Returns the metrics that get a matrix each on the screen.
+    pub fn tabulated(&self) -> Vec<&'static Metric> {
+        let errors = self.errors.filter(|_| self.has_notable_errors);
+        self.shown.iter().copied().chain(errors).collect()
+    }
+
+    /// Returns the metrics that get a chart each.
+    pub fn charted(&self) -> Vec<&'static Metric> {
+        distinct(
+            self.shown
+                .iter()
+                .chain(&self.secondary)
+                .copied()
+                .chain(self.tabulated()),
+        )
+    }
+
+    /// Returns the metrics that get a matrix each with `--verbose`, and in the HTML report.
+    pub fn detailed(&self) -> Vec<&'static Metric> {
+        distinct(
+            self.charted()
+                .into_iter()
+                .chain(self.minor.iter().copied())
+                .chain(self.errors),
+        )
+    }
+
+    /// Returns whether only the points that have not recovered show `metric`.
+    pub fn is_conditional(&self, metric: &Metric) -> bool {
+        self.is_incident && AFTERWARD.contains(&metric.id)
+    }
+
+    /// Returns every metric that a row needs a cell for. Some are repeated.
+    pub(super) fn all(&self) -> impl Iterator<Item = &'static Metric> {
+        let others = self
+            .reported
+            .iter()
+            .copied()
+            .chain(BASIC.map(MetricId::metric));
+        self.detailed().into_iter().chain(others)
+    }
+}
+
+fn select_for_incident(points: &[Point]) -> Vec<&'static Metric> {
+    let mut ids = vec![MetricId::Errors, MetricId::DowntimeS];
+    let is_unrecovered = |point: &&Point| point.downtime().is_some_and(|it| it.is_censored());
+    for id in AFTERWARD {
+        if points
+            .iter()
+            .filter(is_unrecovered)
+            .any(|point| point.mean(id) > Some(0.0))
+        {
+            ids.push(id);
+        }
+    }
+    // The SLO of such a point limits the latency of its whole run.
+    if points
+        .iter()
+        .any(|point| point.incident().is_none_or(|it| it.whole_run.is_some()))
+    {
+        ids.push(MetricId::LatencyMsP99);
+    }
+    ids.into_iter().map(MetricId::metric).collect()
+}
+
+/// Selects the latencies among the `limited` metrics, or else the p99. A fault that starts in the warm-up
+/// adds the errors, which come first unless there are none.
+fn select_for_steady_state(points: &[Point], limited: &[&'static Metric]) -> Vec<&'static Metric> {
+    let mut shown = limited.to_vec();
+    shown.retain(|metric| metric.id.is_latency());
+    if shown.is_empty() {
+        shown.push(MetricId::LatencyMsP99.metric());
+    }
+    if points.iter().any(|point| !point.study.faults.is_empty()) {
+        let has_errors = points.iter().any(|point| error_rate(point) > 0.0);
+        shown.insert(
+            if has_errors { 0 } else { shown.len() },
+            MetricId::Errors.metric(),
+        );
+    }
+    shown
+}
+
+fn select_minor(
+    points: &[Point],
+    grid: &Grid,
+    has_incident: bool,
+) -> impl Iterator<Item = &'static Metric> {
+    let study = &points[0].study;
+    let is_known = |id: MetricId| points.iter().any(|point| point.mean(id).is_some());
+    let varies_capacity = grid
+        .dimensions()
+        .any(|it| CapacityAxis::from_key(&it.key).is_some());
+    // A mean over an incident and the time after it would depend on the length of the run.
+    let candidates = [
+        (MetricId::LatencyMsMean, !has_incident),
+        (
+            MetricId::DuringLatencyMsP99,
+            is_known(MetricId::DuringLatencyMsP99),
+        ),
+        (MetricId::CacheHitRatio, study.has_cache()),
+        (MetricId::MovesPerSession, study.sticky.is_some()),
+        (MetricId::CrossZoneShare, !study.zone_names().is_empty()),
+        (MetricId::Utilization, varies_capacity && !has_incident),
+    ];
+    candidates
+        .into_iter()
+        .filter_map(|(id, is_useful)| is_useful.then_some(id.metric()))
+}

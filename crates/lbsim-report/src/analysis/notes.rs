@@ -1,0 +1,639 @@
+//! What a reader must know besides the numbers: reasons to distrust them, and settings that do not do
+//! their job.
+//!
+//! A note is found for each point alone, so a sweep has every note that a run of one of its points would have.
+
+use std::ops::RangeInclusive;
+
+use lbsim_runner::results::{Point, Results};
+use lbsim_runner::slo::{Limit, LimitKind, SloVerdict};
+use lbsim_runner::sweep::changes::Changes;
+use lbsim_runner::sweep::effects::TraceMismatch;
+use serde::Serialize;
+use sim_core::config::{
+    EjectionCap, Fault, FaultKind, OnNoServer, OutlierAction, PolicyConfig, Scenario, ServerGroup,
+    WhenFull,
+};
+use sim_core::metrics::{Metric, MetricId};
+use sim_core::settings::Value;
+use sim_core::settings::toml_tree::format_key;
+use sim_core::util::format::unique;
+use sim_core::util::time::Nanos;
+
+use super::report::{AFTERWARD, Report, Row};
+
+/// Servers that all return errors at the same rate count as healthy below this rate.
+const MAX_HEALTHY_ERROR_RATE: f64 = 0.1;
+/// A run in which the service does not recover is repeated with this many times its duration, or at
+/// least the default.
+const LONGER_RUN_FACTOR: u64 = 3;
+/// This many times the runs halve the width of a confidence interval.
+const MORE_RUNS_FACTOR: usize = 4;
+/// Accepted values of `little_ratio`, whose ideal is 1. The range leaves room for chance and for
+/// effects at both ends of the measurement window.
+const LITTLE_RATIO_RANGE: RangeInclusive<f64> = 0.5..=1.5;
+/// Little's law is only checked with at least this many served requests and sampled requests.
+const LITTLE_MIN_REQUESTS: u64 = 1_000;
+/// Little's law is only checked if the window is at least this many times a request's mean stay.
+const LITTLE_MIN_WINDOW_RATIO: f64 = 50.0;
+
+/// A finding, and the points to which it applies.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Note {
+    /// The finding.
+    #[serde(flatten)]
+    pub kind: NoteKind,
+    /// The indices of the points, in ascending order.
+    pub points: Vec<usize>,
+}
+
+/// How much attention a note needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    /// The results may not mean what the user expects.
+    Warning,
+    /// A fact that explains the results.
+    Note,
+    /// Another command would settle an open question.
+    Next,
+}
+
+/// A finding about one point, or about all together. Of two with the same variant, the greater is the graver.
+#[derive(Clone, Debug, PartialEq, PartialOrd, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum NoteKind {
+    /// The point does not read the stated `keys`, because of the settings in `with`.
+    KeysNotRead {
+        keys: Vec<String>,
+        with: Vec<String>,
+    },
+    /// Load balancers can exceed `servers.N.limit`.
+    LimitExceeded { cause: LimitBypass },
+    /// Outlier detection may eject less than one of the `servers`.
+    NoEjection { max_ejected: f64, servers: u32 },
+    /// A subset of this `size` has all `servers`.
+    SubsetHasAllServers { size: u32, servers: u32 },
+    /// A heartbeat can be `age_ns` old when the next one arrives, which the failure timeout does not allow.
+    ShortFailureTimeout { age_ns: Nanos },
+    /// A load balancer fails, and no membership protocol replaces it as a monitor.
+    MonitorsNotReplaced,
+    /// The policy hashes a key, but closed-loop clients have a new one for each request.
+    ClientsWithoutKeys,
+    /// A fault hits only heartbeats, and the policy is a real proxy.
+    HeartbeatFaultIgnored,
+    /// The policy selects by the reported load, but the design carries none.
+    NoLoadReports,
+    /// A formula reads variables that come from load reports, and servers send none.
+    FormulaWithoutReports,
+    /// Round robin ignores the weights of the servers, which differ.
+    WeightsIgnored,
+    /// The traffic that enters `zone` is this multiple of its capacity.
+    ZoneOverloaded { load: f64, zone: String },
+    /// The run ends before `required_ns`: the end of its trace, or the last change plus the delays.
+    RunEndsEarly {
+        required_ns: Nanos,
+        duration_ns: Nanos,
+        is_trace: bool,
+    },
+    /// The stated length of a trace is not that of its file.
+    TraceLengthDiffers {
+        trace_end_ns: Nanos,
+        length_ns: Nanos,
+    },
+    /// The run ends with its trace, before the stated duration.
+    TraceEndsEarly {
+        trace_end_ns: Nanos,
+        duration_ns: Nanos,
+    },
+    /// The fault at `fault_ns` is over before the measurement starts.
+    FaultDuringWarmup {
+        fault_ns: Nanos,
+        window_start_ns: Nanos,
+    },
+    /// A fault starts before the end of a stated warm-up, or so soon after it that the requests in flight
+    /// are not all measured.
+    WarmupHidesFault {
+        fault_ns: Nanos,
+        window_start_ns: Nanos,
+    },
+    /// Some runs have crashed or run out of memory.
+    FailedRuns,
+    /// The runs are too short for their confidence intervals. These times may suffice.
+    TooShort {
+        duration_ns: Nanos,
+        warmup_ns: Nanos,
+    },
+    /// The load is at least the capacity, so no run is long enough.
+    AtCapacity,
+    /// Little's law, which holds in every steady state, is violated. This indicates a bug in lbsim.
+    LittlesLawViolated { ratio: f64 },
+    /// A shown detection time leaves out the failures that were never detected.
+    UndetectedFailures,
+    /// There were ejections, although no fault makes one server worse than the others.
+    HealthyEjections,
+    /// The SLO is missed even before the fault.
+    MissedBeforeFault,
+    /// There were too few responses before the fault for a default limit on the p99.
+    NoBaseline,
+    /// The service has not recovered, but may in a run of `duration_ns`.
+    NotRecovered { duration_ns: Nanos },
+    /// An interval includes its limit. This many `runs` would halve its width.
+    Unclear { runs: usize },
+    /// The SLO has no limit on the latency, and an answer rests on this point, whose p99 is `p99_ms`.
+    UnlimitedLatency { p99_ms: f64 },
+    /// The SLO states a limit on the downtime, but no point has one.
+    NoDowntime,
+    /// No run has a value for the first of the shown metrics.
+    NoValue { metric: &'static str },
+    /// The runs differ in length, which changes these shown `metrics`.
+    UnequalRuns {
+        shortest_ns: Nanos,
+        longest_ns: Nanos,
+        metrics: Vec<&'static str>,
+    },
+    /// The request rate is a percentage of a capacity that the columns change.
+    UnequalLoad,
+    /// All values of the axis `key` give the same results.
+    AxisWithoutEffect { key: String },
+    /// Lines were skipped in the trace at this index of [`Report::traces`].
+    SkippedLines { trace: usize },
+}
+
+/// Why a load balancer can exceed `servers.N.limit`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LimitBypass {
+    /// The policy has a `capacity_gate` at this path, which is off.
+    GateIsOff(String),
+    /// The policy has no `capacity_gate`.
+    NoGate,
+    /// `on_no_server = "least_bad"` uses a server that is at its limit.
+    LeastBad,
+    /// A request follows its connection.
+    Connections,
+    /// A request follows its sticky session.
+    Sticky,
+}
+
+impl NoteKind {
+    /// Returns how much attention the note needs.
+    pub const fn level(&self) -> Level {
+        match self {
+            Self::ZoneOverloaded { .. }
+            | Self::HealthyEjections
+            | Self::MissedBeforeFault
+            | Self::NoBaseline
+            | Self::UnlimitedLatency { .. }
+            | Self::UnequalLoad => Level::Note,
+            Self::NotRecovered { .. } | Self::Unclear { .. } => Level::Next,
+            _ => Level::Warning,
+        }
+    }
+
+    /// Returns whether the note says that something which the user has stated does not take effect.
+    pub const fn is_about_stated_key(&self) -> bool {
+        matches!(
+            self,
+            Self::KeysNotRead { .. }
+                | Self::LimitExceeded { .. }
+                | Self::NoEjection { .. }
+                | Self::SubsetHasAllServers { .. }
+        )
+    }
+}
+
+/// Lists the notes about `results`, from which all other parts of `report` have been made.
+pub(super) fn find(results: &Results, report: &Report) -> Vec<Note> {
+    let mut notes: Vec<Note> = Vec::new();
+    for (index, point) in results.points.iter().enumerate() {
+        let mut kinds = check_stated_keys(point, &results.inputs.changes);
+        kinds.extend(check_design(point));
+        kinds.extend(check_times(point));
+        kinds.extend(check_runs(
+            point,
+            &report.rows[index],
+            &report.metrics.shown,
+        ));
+        kinds.extend(check_slo(point, index, report));
+        for kind in kinds {
+            match notes.iter_mut().find(|note| note.kind == kind) {
+                Some(note) => note.points.push(index),
+                None => notes.push(Note {
+                    kind,
+                    points: vec![index],
+                }),
+            }
+        }
+    }
+    let points: Vec<usize> = (0..report.rows.len()).collect();
+    let overall = check_all_points(&results.points, report).into_iter();
+    notes.extend(overall.map(|kind| Note {
+        kind,
+        points: points.clone(),
+    }));
+    notes
+}
+
+/// Returns the kinds whose condition holds.
+fn select<const N: usize>(candidates: [(bool, NoteKind); N]) -> Vec<NoteKind> {
+    let selected = candidates.into_iter().filter(|(holds, _)| *holds);
+    selected.map(|(_, kind)| kind).collect()
+}
+
+/// Finds the stated keys that a point does not read, or that cannot do their job.
+fn check_stated_keys(point: &Point, changes: &Changes) -> Vec<NoteKind> {
+    let unread = &point.effects.unread;
+    let mut kinds = Vec::new();
+    for reason in unique(unread.iter().map(|it| &it.with)) {
+        let keys = unread.iter().filter(|it| it.with == *reason);
+        kinds.push(NoteKind::KeysNotRead {
+            keys: unique(keys.map(|it| it.key.clone())),
+            with: vec![reason.clone()],
+        });
+    }
+    let scenario = point.study.resolved_for(point.policy_index);
+    let servers = scenario.server_count();
+    kinds.extend(
+        find_bypass(&scenario, point.config()).map(|cause| NoteKind::LimitExceeded { cause }),
+    );
+    if let Some(ejection) = scenario.health.outlier_detection
+        && changes.affects("outlier_detection")
+        && ejection.action == OutlierAction::Eject
+        && ejection.cap == EjectionCap::Never
+        && ejection.max_ejected * f64::from(servers) < 1.0
+    {
+        kinds.push(NoteKind::NoEjection {
+            max_ejected: ejection.max_ejected,
+            servers,
+        });
+    }
+    if let Some(size) = scenario.subset.map(|subset| subset.size())
+        && (changes.affects("subset") || changes.affects("design"))
+        && size >= servers
+    {
+        kinds.push(NoteKind::SubsetHasAllServers { size, servers });
+    }
+    kinds
+}
+
+/// Returns why `policy` can exceed a limit of `scenario`, which has the settings of that policy.
+fn find_bypass(scenario: &Scenario, policy: &PolicyConfig) -> Option<LimitBypass> {
+    let has_limit = scenario
+        .groups_by_id()
+        .any(|(_, group)| group.limit.is_some());
+    if !has_limit || scenario.health.has_server_queues() {
+        return None;
+    }
+    let settings = Value::table(policy.underlying().to_key_values());
+    match settings.get("capacity_gate").map(|it| &it.value) {
+        None => Some(LimitBypass::NoGate),
+        Some(Value::Bool(false)) => {
+            let key = format!("policy.{}.capacity_gate", format_key(policy.name()));
+            Some(LimitBypass::GateIsOff(key))
+        }
+        _ if scenario.health.on_no_server == OnNoServer::LeastBad => Some(LimitBypass::LeastBad),
+        _ if scenario.workload.attempts.connections.is_some() => Some(LimitBypass::Connections),
+        _ if scenario
+            .sticky
+            .is_some_and(|it| it.when_full == WhenFull::Wait) =>
+        {
+            Some(LimitBypass::Sticky)
+        }
+        _ => None,
+    }
+}
+
+/// Finds settings that are valid but do not fit each other.
+fn check_design(point: &Point) -> Vec<NoteKind> {
+    let (study, policy) = (&point.study, point.config());
+    let has_fault =
+        |is_kind: fn(&FaultKind) -> bool| study.faults.iter().any(|fault| is_kind(&fault.kind));
+    let loses_nodes = has_fault(|kind| {
+        matches!(
+            kind,
+            FaultKind::NodeCrash { .. } | FaultKind::NodeLeave { .. }
+        )
+    });
+    let is_proxy = policy.system().is_some();
+    let has_new_keys = study.workload.closed_loop.is_some() && study.workload.sessions.is_none();
+    let lacks_reports = policy.requirements().reported_load && !study.has_load_reports();
+    let is_formula = matches!(policy.underlying(), PolicyConfig::Expression(_));
+    let mut kinds = select([
+        (
+            loses_nodes && !is_proxy && study.has_status_gossip() && study.membership.is_none(),
+            NoteKind::MonitorsNotReplaced,
+        ),
+        (
+            has_new_keys && policy.requirements().keys,
+            NoteKind::ClientsWithoutKeys,
+        ),
+        (
+            is_proxy && has_fault(FaultKind::affects_only_heartbeats),
+            NoteKind::HeartbeatFaultIgnored,
+        ),
+        (lacks_reports && !is_formula, NoteKind::NoLoadReports),
+        (lacks_reports && is_formula, NoteKind::FormulaWithoutReports),
+        (ignores_weights(point), NoteKind::WeightsIgnored),
+    ]);
+    if !is_proxy && let Some(age_ns) = study.required_failure_timeout_ns() {
+        kinds.push(NoteKind::ShortFailureTimeout { age_ns });
+    }
+    if let (Some(rate), None) = (study.offered_per_s(), study.closed_loops().flatten().next()) {
+        for (zone, traffic_share, capacity_share) in study.zone_shares() {
+            let load = traffic_share * rate / (capacity_share * study.capacity_per_s());
+            if load >= 1.0 {
+                kinds.push(NoteKind::ZoneOverloaded {
+                    load,
+                    zone: zone.to_string(),
+                });
+            }
+        }
+    }
+    kinds
+}
+
+fn ignores_weights(point: &Point) -> bool {
+    let groups = || {
+        point
+            .study
+            .groups_by_id()
+            .filter(|(ids, _)| !ids.is_empty())
+    };
+    // Servers of different priorities do not compete for a request.
+    let has_lighter_peer = |(_, group): (_, &ServerGroup)| {
+        groups().any(|(_, peer)| peer.priority == group.priority && peer.weight < group.weight)
+    };
+    matches!(point.config().underlying(), PolicyConfig::RoundRobin(_))
+        && groups().any(has_lighter_peer)
+}
+
+/// Finds the faults and the traces that do not fit into the measurement.
+fn check_times(point: &Point) -> Vec<NoteKind> {
+    let study = &point.study;
+    let (duration_ns, window_start_ns) = (study.duration_ns, study.window().start);
+    let mut kinds = Vec::new();
+    if let Some(required_ns) = study.required_duration_ns(point.policy_index)
+        && required_ns > duration_ns
+    {
+        let is_trace = Some(required_ns) == study.trace_end_ns();
+        kinds.push(NoteKind::RunEndsEarly {
+            required_ns,
+            duration_ns,
+            is_trace,
+        });
+    }
+    if let Some(TraceMismatch {
+        stated_ns,
+        trace_end_ns,
+    }) = point.effects.trace_length
+    {
+        kinds.push(NoteKind::TraceLengthDiffers {
+            trace_end_ns,
+            length_ns: stated_ns,
+        });
+    } else if let Some(TraceMismatch {
+        stated_ns,
+        trace_end_ns,
+    }) = point.effects.duration_after_trace
+    {
+        kinds.push(NoteKind::TraceEndsEarly {
+            trace_end_ns,
+            duration_ns: stated_ns,
+        });
+    }
+    let is_over = |fault: &&Fault| {
+        fault
+            .for_ns
+            .is_some_and(|ns| fault.at_ns.saturating_add(ns) <= window_start_ns)
+    };
+    if let Some(fault) = study.faults.iter().find(is_over) {
+        kinds.push(NoteKind::FaultDuringWarmup {
+            fault_ns: fault.at_ns,
+            window_start_ns,
+        });
+    } else if let Some(fault_ns) = study.first_cut_off_fault_ns() {
+        kinds.push(NoteKind::WarmupHidesFault {
+            fault_ns,
+            window_start_ns,
+        });
+    }
+    kinds
+}
+
+/// Finds the reasons to distrust the runs of a point, or the `shown` metrics.
+fn check_runs(point: &Point, row: &Row, shown: &[&Metric]) -> Vec<NoteKind> {
+    let study = &point.study;
+    let is_detection_time = |metric: &&Metric| {
+        matches!(
+            metric.id,
+            MetricId::DetectionMsMean | MetricId::DetectionMsP99
+        )
+    };
+    let has_undetected = point.mean(MetricId::MissedFailuresTotal) > Some(0.0);
+    let mut kinds = select([
+        (row.failed_runs > 0, NoteKind::FailedRuns),
+        (
+            has_undetected && shown.iter().any(is_detection_time),
+            NoteKind::UndetectedFailures,
+        ),
+        (
+            ejects_only_healthy_servers(point),
+            NoteKind::HealthyEjections,
+        ),
+    ]);
+    // Longer runs would not change the answer about a point that clearly misses its SLO.
+    let is_decided = !study.slo.is_empty() && row.slo.verdict == SloVerdict::Missed;
+    match row.suggested_duration_ns {
+        Some(_) if study.offered_per_s() >= Some(study.capacity_per_s()) => {
+            kinds.push(NoteKind::AtCapacity)
+        }
+        // The scenario may state a warm-up, which would not grow with the duration.
+        Some(duration_ns) if !is_decided => kinds.push(NoteKind::TooShort {
+            duration_ns,
+            warmup_ns: study.warmup_ns.max(duration_ns / 10),
+        }),
+        _ => {}
+    }
+    kinds.extend(check_littles_law(point));
+    kinds
+}
+
+fn ejects_only_healthy_servers(point: &Point) -> bool {
+    let study = &point.study;
+    let leaves_servers_healthy = |(index, fault): (usize, &Fault)| match fault.kind {
+        FaultKind::FailFast { share, .. } => {
+            share < MAX_HEALTHY_ERROR_RATE && fault.affects_all(study, index)
+        }
+        FaultKind::BadRequests { .. }
+        | FaultKind::Add { .. }
+        | FaultKind::Reconnect { .. }
+        | FaultKind::Spike { .. } => true,
+        ref kind => kind.targets_nodes() || kind.affects_only_heartbeats(),
+    };
+    point.mean(MetricId::EjectionsTotal) > Some(0.0)
+        && point.mean(MetricId::OverloadCrashesTotal) <= Some(0.0)
+        && study.faults.iter().enumerate().all(leaves_servers_healthy)
+}
+
+fn check_littles_law(point: &Point) -> Option<NoteKind> {
+    let study = &point.study;
+    let ratio = point.mean(MetricId::LittleRatio)?;
+    let stay_ms = point.mean(MetricId::WaitMsMean)? + point.mean(MetricId::ServiceMsMean)?;
+    let window = study.window();
+    let window_ms = (window.end - window.start) as f64 / 1e6;
+    let served: u64 = point.details().map(|run| run.served).sum();
+    let bins = point.details().flat_map(|run| &run.series);
+    let sampled: u64 = bins.map(|bin| bin.active + bin.waiting).sum();
+    // Samples that coincide with heartbeats are not taken at random times, so they are biased.
+    let samples_follow_heartbeats = study.heartbeat.is_on
+        && study
+            .engine
+            .sample_interval_ns
+            .is_multiple_of(study.heartbeat.interval_ns);
+    let is_checkable = !study.has_any_faults()
+        && !samples_follow_heartbeats
+        && point.is_steady()
+        && served.min(sampled) >= LITTLE_MIN_REQUESTS
+        && window_ms >= LITTLE_MIN_WINDOW_RATIO * stay_ms;
+    (is_checkable && !LITTLE_RATIO_RANGE.contains(&ratio))
+        .then_some(NoteKind::LittlesLawViolated { ratio })
+}
+
+/// Qualifies the verdict and the downtime of the point at `index`, if the report shows them.
+fn check_slo(point: &Point, index: usize, report: &Report) -> Vec<NoteKind> {
+    let (row, study) = (&report.rows[index], &point.study);
+    if !report.depends_on_slo() || row.runs == row.failed_runs {
+        return Vec::new();
+    }
+    let is_missed_before = point.misses_slo_before_fault();
+    let settles = point.incident().is_some_and(|it| it.whole_run.is_none());
+    let may_recover = row.is_unrecovered() && settles && !is_missed_before;
+    let longer_ns = study.duration_ns.saturating_mul(LONGER_RUN_FACTOR);
+    let duration_ns = longer_ns.max(study.default_duration_ns(point.policy_index));
+    let needs_more_runs =
+        row.slo.verdict == SloVerdict::Unclear && !row.is_too_short() && !row.is_unrecovered();
+    let mut kinds = select([
+        (is_missed_before, NoteKind::MissedBeforeFault),
+        (row.slo.lacks_baseline, NoteKind::NoBaseline),
+        (may_recover, NoteKind::NotRecovered { duration_ns }),
+        (
+            needs_more_runs && report.is_judged(),
+            NoteKind::Unclear {
+                runs: MORE_RUNS_FACTOR * row.runs,
+            },
+        ),
+    ]);
+    if report
+        .answer
+        .iter()
+        .flat_map(|it| &it.limits)
+        .any(|limit| limit.point() == Some(index))
+        && row.downtime.is_none()
+        && point.slo_limits().contains(&Limit::BaselineP99)
+        && let Some(p99_ms) = row.mean(MetricId::LatencyMsP99.metric())
+    {
+        kinds.push(NoteKind::UnlimitedLatency { p99_ms });
+    }
+    kinds
+}
+
+/// Finds what only all points together show.
+fn check_all_points(points: &[Point], report: &Report) -> Vec<NoteKind> {
+    let (rows, shown) = (&report.rows, &report.metrics.shown);
+    let mut stated = points.iter().flat_map(|point| &point.study.slo);
+    let limits_downtime =
+        stated.any(|it| LimitKind::of(it) == Some(LimitKind::Downtime) && !it.is_off());
+    let has_incident = |point: &Point| point.study.incident(point.policy_index).is_some();
+    let lacks_value = rows
+        .iter()
+        .all(|row| row.runs > 0 && row.cell(shown[0]).is_none());
+    let durations_ns = rows.iter().map(|row| row.study.duration_ns);
+    let (shortest_ns, longest_ns) = (
+        durations_ns.clone().min().unwrap_or(0),
+        durations_ns.max().unwrap_or(0),
+    );
+    let affected = shown
+        .iter()
+        .filter(|metric| rows.iter().any(|row| depends_on_duration(metric, row)));
+    let metrics: Vec<_> = affected.map(|metric| metric.name).collect();
+    let mut kinds = select([
+        (
+            limits_downtime && !points.iter().any(has_incident),
+            NoteKind::NoDowntime,
+        ),
+        (
+            lacks_value,
+            NoteKind::NoValue {
+                metric: shown[0].name,
+            },
+        ),
+        (
+            shortest_ns < longest_ns && !metrics.is_empty(),
+            NoteKind::UnequalRuns {
+                shortest_ns,
+                longest_ns,
+                metrics,
+            },
+        ),
+        (report.grid.has_unequal_load, NoteKind::UnequalLoad),
+    ]);
+    for key in find_ineffective_axes(points, report) {
+        // A key that is not read already has a note.
+        if points
+            .iter()
+            .flat_map(|it| &it.effects.unread)
+            .all(|it| it.key != key)
+        {
+            kinds.push(NoteKind::AxisWithoutEffect {
+                key: key.to_owned(),
+            });
+        }
+    }
+    let skipped =
+        (0..report.traces.len()).filter(|trace| report.traces[*trace].is_worth_reporting());
+    kinds.extend(skipped.map(|trace| NoteKind::SkippedLines { trace }));
+    kinds
+}
+
+/// Returns whether the value of `metric` in a row changes with the duration of its runs.
+fn depends_on_duration(metric: &Metric, row: &Row) -> bool {
+    match metric.id {
+        _ if row.cell(metric).is_none() => false,
+        MetricId::Errors => row.downtime.is_none() && row.mean(metric) > Some(0.0),
+        MetricId::DuringLatencyMsP99 | MetricId::DuringErrorRate => false,
+        id if AFTERWARD.contains(&id) => false,
+        id if id.is_latency() || metric.is_fraction() || metric.unit.ends_with("/s") => {
+            !row.study.faults.is_empty()
+        }
+        _ => metric.is_count(),
+    }
+}
+
+/// Returns the keys of the axes whose values all give exactly the same latency, error rate and shown
+/// metrics in every run.
+fn find_ineffective_axes<'r>(points: &[Point], report: &'r Report) -> Vec<&'r str> {
+    let basic = [MetricId::LatencyMsMean, MetricId::ErrorRate].map(MetricId::metric);
+    let is_same = |a: &Point, b: &Point| {
+        let mut compared = basic.iter().chain(&report.metrics.shown);
+        !a.runs.is_empty()
+            && a.failed_runs() == 0
+            && compared.all(|metric| a.estimate(*metric) == b.estimate(*metric))
+    };
+    let mut keys = Vec::new();
+    for axis in report.grid.dimensions().filter(|it| !it.is_policy()) {
+        let groups = report.grid.groups_along(axis);
+        let mut pairs = groups
+            .iter()
+            .flat_map(|group| group.array_windows())
+            .peekable();
+        if pairs.peek().is_some() && pairs.all(|[a, b]| is_same(&points[*a], &points[*b])) {
+            keys.push(&*axis.key);
+        }
+    }
+    keys
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,334 @@
+//! The [`Report`]: all that lbsim says about the results of a command.
+//!
+//! A run is a sweep whose only axis is the policy, so both have the same report. Its parts name a point
+//! by its index in [`Report::rows`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use lbsim_runner::results::{Inputs, Point, Results, distinct};
+use lbsim_runner::slo::{Limit, SloResult, SloVerdict};
+use lbsim_runner::study::Study;
+use lbsim_runner::tables::QUANTILES;
+use lbsim_trace::SkippedLines;
+use sim_core::config::PolicyConfig;
+use sim_core::metrics::columns::{self, ZoneMetrics};
+use sim_core::metrics::incident::Downtime;
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{LowerBound, Metric, MetricId};
+use sim_core::model::incident::IncidentResult;
+use sim_core::util::time::{MILLISECOND, Nanos};
+
+use super::assertions::Assertion;
+use super::assumptions::{self, Assumption};
+use super::comparison::{Capacity, Grid, exceeds_error_limit, find_best_points};
+pub use super::comparison::{Cell, Timeout};
+use super::events::{self, Period, PeriodSummary};
+use super::experiments::{Explanation, has_visible_problem};
+pub use super::metrics::{AFTERWARD, Selection};
+use super::notes::{self, Note};
+
+/// A report has timelines and latency distributions for at most this many points. More cannot be told
+/// apart in a figure.
+const MAX_CURVES: usize = 48;
+/// The metrics that each zone has, in the order of [`Row::zones`].
+pub const ZONE_METRICS: [MetricId; 2] = [MetricId::Utilization, MetricId::LatencyMsMean];
+
+/// The results of a scenario or a sweep, and the conclusions from them.
+#[derive(Debug)]
+pub struct Report {
+    /// The name of the sweep or the scenario.
+    pub name: String,
+    /// The files and options that reproduce it.
+    pub inputs: Inputs,
+    /// The keys that vary, apart from the policy.
+    pub axes: Vec<String>,
+    /// One row per point. There is at least one.
+    pub rows: Vec<Row>,
+    /// The arrangement of the points in tables and figures.
+    pub grid: Grid,
+    /// The metrics that the outputs have.
+    pub metrics: Selection,
+    /// The answer, if the points ask for the smallest size or the highest load that meets the SLO.
+    pub answer: Option<Capacity>,
+    /// The time between the faults, with a summary for each row. Empty unless only the policy varies.
+    pub periods: Vec<(Period, Vec<PeriodSummary>)>,
+    /// What else the reader must know.
+    pub notes: Vec<Note>,
+    /// The defaults that may have decided the results.
+    pub assumptions: Vec<Assumption>,
+    /// The lines of each trace that could not be read.
+    pub traces: Vec<SkippedLines>,
+    /// Whether some point has errors, misses a stated SLO or has no steady state.
+    pub has_problem: bool,
+    /// The results of `[expect]`. Only `lbsim run` adds them.
+    pub assertions: Vec<Assertion>,
+    /// The experiments that `--why` adds.
+    pub explanation: Option<Explanation>,
+}
+
+/// The results of one policy in one setting.
+#[derive(Clone, Debug)]
+pub struct Row {
+    /// What was simulated. It includes the other policies of the setting.
+    pub study: Arc<Study>,
+    /// The index of the policy in `study`.
+    pub policy_index: usize,
+    /// The label of the policy.
+    pub policy: String,
+    /// The value of each of [`Report::axes`].
+    pub axis_values: Vec<String>,
+    /// The number of runs, including those that failed.
+    pub runs: usize,
+    /// The number of runs that failed.
+    pub failed_runs: usize,
+    /// How the servers cope with the load. See [`Point::verdict`].
+    pub state: Option<Verdict>,
+    /// The duration to try, if the runs are too short for their confidence intervals to hold.
+    pub suggested_duration_ns: Option<Nanos>,
+    /// The verdict on the SLO, which is the default one if none is stated.
+    pub slo: SloResult,
+    /// Whether the error rate of the whole runs is above the limit of the SLO.
+    pub exceeds_error_limit: bool,
+    /// The downtimes of the runs, if they have an incident.
+    pub downtime: Option<Downtime>,
+    /// The lowest latency that any policy can reach in this setting, if it is known.
+    pub lower_bound: Option<LowerBound>,
+    /// The incident of each run, by downtime and then by errors. Empty in a large report.
+    pub incidents: Vec<IncidentResult>,
+    /// Pairs of a quantile and its latency in milliseconds, over all runs. Empty in a large report.
+    pub distribution: Vec<(f64, f64)>,
+    /// The [`ZONE_METRICS`] of each zone. They are known only for runs that keep their full results.
+    pub zones: Vec<[Option<Cell>; 2]>,
+    /// The known values by the names of their metrics.
+    cells: BTreeMap<&'static str, Cell>,
+}
+
+impl Row {
+    /// Summarizes a point, with a cell for each of `metrics` that has a value.
+    pub fn new<'m>(point: &Point, metrics: impl IntoIterator<Item = &'m Metric>) -> Self {
+        let cell = |metric: &Metric| Some((metric.name, Cell::new(point, metric)?));
+        Self {
+            study: Arc::clone(&point.study),
+            policy_index: point.policy_index,
+            policy: point.policy.clone(),
+            axis_values: point.axis_values.clone(),
+            runs: point.runs.len(),
+            failed_runs: point.failed_runs(),
+            state: point.verdict(),
+            suggested_duration_ns: point.suggested_duration_ns(),
+            slo: point.judge(),
+            exceeds_error_limit: exceeds_error_limit(point),
+            downtime: point.downtime(),
+            // It takes a while, and the points of `lbsim check` have nothing to compare it with.
+            lower_bound: point.runs.first().and_then(|_| point.lower_bound()),
+            incidents: Vec::new(),
+            distribution: Vec::new(),
+            zones: Vec::new(),
+            cells: metrics.into_iter().filter_map(cell).collect(),
+        }
+    }
+
+    /// Adds what only a small report has.
+    fn add_details(&mut self, point: &Point) {
+        let incidents = point
+            .run_metrics()
+            .filter_map(|run| run.incident.as_deref());
+        self.incidents = incidents.cloned().collect();
+        self.incidents
+            .sort_by_key(|run| (run.downtime_ns(), run.timeline.errors.iter().sum::<u64>()));
+        let latency = point.latency();
+        let at = |&quantile: &f64| {
+            Some((
+                quantile,
+                latency.quantile_ns(quantile)? as f64 / MILLISECOND as f64,
+            ))
+        };
+        self.distribution = QUANTILES.iter().filter_map(at).collect();
+        for zone in 0..point.study.zone_names().len() {
+            let cell = |id: MetricId, get: fn(&ZoneMetrics) -> Option<f64>| {
+                let estimate =
+                    point.estimate_with(|run| get(&columns::zones(&point.study, run)[zone]))?;
+                Some(Cell::from_estimate(point, id.metric(), estimate))
+            };
+            let [utilization, latency] = ZONE_METRICS;
+            self.zones.push([
+                cell(utilization, |it| it.utilization),
+                cell(latency, |it| it.latency_ms_mean),
+            ]);
+        }
+    }
+
+    /// Returns the value of one of [`Report::metrics`], or `None` if it is unknown.
+    pub fn cell(&self, metric: &Metric) -> Option<Cell> {
+        self.cells.get(metric.name).copied()
+    }
+
+    /// Returns the number in [`Self::cell`].
+    pub fn mean(&self, metric: &Metric) -> Option<f64> {
+        self.cell(metric).map(|cell| cell.estimate.mean)
+    }
+
+    /// Returns whether tables and figures show the value of `metric`. By default, the state after an
+    /// incident appears only if the service has not recovered.
+    pub fn shows(&self, metric: &Metric, selection: &Selection) -> bool {
+        !selection.is_conditional(metric) || self.is_unrecovered()
+    }
+
+    /// Returns whether an incident has not ended with the runs.
+    pub fn is_unrecovered(&self) -> bool {
+        self.downtime.is_some_and(|downtime| downtime.is_censored())
+    }
+
+    /// Returns whether the runs are too short for their confidence intervals to hold.
+    pub const fn is_too_short(&self) -> bool {
+        self.suggested_duration_ns.is_some()
+    }
+
+    /// Returns the limits of the SLO that are missed.
+    pub fn missed_limits(&self) -> impl Iterator<Item = &Limit> {
+        let missed = self
+            .slo
+            .checks
+            .iter()
+            .filter(|(_, verdict)| *verdict == SloVerdict::Missed);
+        missed.map(|(limit, _)| limit)
+    }
+
+    /// Returns the policy with its parameters.
+    pub fn config(&self) -> &PolicyConfig {
+        &self.study.policies[self.policy_index]
+    }
+}
+
+impl Report {
+    /// Draws the conclusions from `results`, which must have a point. Without runs, the report has only
+    /// what follows from the settings. `traces` has the lines that the runs have skipped.
+    pub fn new(results: &Results, traces: Vec<SkippedLines>) -> Self {
+        let points = &results.points;
+        let grid = Grid::new(results);
+        let metrics = Selection::new(results, &grid);
+        let needed = distinct(metrics.all());
+        let mut rows: Vec<Row> = points
+            .iter()
+            .map(|point| Row::new(point, needed.iter().copied()))
+            .collect();
+        if rows.len() <= MAX_CURVES {
+            rows.iter_mut()
+                .zip(points)
+                .for_each(|(row, point)| row.add_details(point));
+        }
+        for group in &grid.comparisons {
+            let compared: Vec<&Point> = group.iter().map(|point| &points[*point]).collect();
+            let ranked = metrics.shown.iter().chain(&metrics.secondary);
+            for metric in ranked.filter(|metric| !metrics.is_conditional(metric)) {
+                for (point, is_best) in group.iter().zip(find_best_points(&compared, metric)) {
+                    if let Some(cell) = rows[*point].cells.get_mut(metric.name) {
+                        cell.is_best = is_best;
+                    }
+                }
+            }
+        }
+        let mut report = Self {
+            name: results.name.clone(),
+            inputs: results.inputs.clone(),
+            axes: results.axes.clone(),
+            answer: Capacity::find(&grid, &rows, metrics.shown[0])
+                .filter(|_| rows.iter().any(|row| row.runs > 0)),
+            periods: if results.is_grid {
+                Vec::new()
+            } else {
+                events::summarize(points)
+            },
+            notes: Vec::new(),
+            assumptions: assumptions::find(points),
+            has_problem: points.iter().any(has_visible_problem),
+            assertions: Vec::new(),
+            explanation: None,
+            rows,
+            grid,
+            metrics,
+            traces,
+        };
+        report.notes = notes::find(results, &report);
+        report
+    }
+
+    /// Returns whether tables have the verdicts: if the user has asked about the SLO, or a downtime is
+    /// shown and a point does not meet the SLO.
+    pub fn is_judged(&self) -> bool {
+        let is_doubtful = |row: &Row| row.slo.verdict != SloVerdict::Met;
+        self.answer.is_some()
+            || self.rows.iter().any(|row| !row.study.slo.is_empty())
+            || self.shows_downtime() && self.rows.iter().any(is_doubtful)
+    }
+
+    /// Returns whether the verdicts or a downtime are shown, which depend on the limits of the SLO.
+    pub fn depends_on_slo(&self) -> bool {
+        self.is_judged() || self.shows_downtime()
+    }
+
+    fn shows_downtime(&self) -> bool {
+        self.metrics
+            .shown
+            .iter()
+            .any(|it| it.id == MetricId::DowntimeS)
+    }
+
+    /// Returns whether the points are the policies of one scenario.
+    pub fn is_one_scenario(&self) -> bool {
+        self.grid.columns.is_none() && self.grid.has_policy_rows()
+    }
+
+    /// Returns whether all points are compared with each other.
+    pub fn is_ranking(&self) -> bool {
+        matches!(&self.grid.comparisons[..], [all] if all.len() == self.rows.len())
+    }
+
+    /// Returns the points in the order of a list. That of a ranking starts with the best, and each shown
+    /// metric breaks the ties of those before it. Unknown values come last.
+    pub fn order(&self) -> Vec<usize> {
+        let mut points = self.grid.groups_along(self.grid.innermost()).concat();
+        if self.is_ranking() {
+            for metric in self.metrics.shown.iter().rev() {
+                let cost = |point: &usize| {
+                    let cost = metric.better.zip(self.rows[*point].mean(metric));
+                    cost.map_or(f64::INFINITY, |(better, mean)| better.sign() * mean)
+                };
+                points.sort_by(|a, b| cost(a).total_cmp(&cost(b)));
+            }
+        }
+        points
+    }
+
+    /// Returns the lower bound of `metric` in each column of the grid, in milliseconds. Returns `None` if
+    /// one is unknown, if a policy is below it, or if the rows differ in more than the policy.
+    pub fn lower_bounds_ms(&self, metric: &Metric) -> Option<Vec<f64>> {
+        let bound_ms = |points: Vec<usize>| {
+            let mut rows = points.iter().map(|point| &self.rows[*point]);
+            let bound_ms =
+                LowerBound::common(rows.clone().map(|row| row.lower_bound))?.value_ms(metric)?;
+            let holds = rows.all(|row| row.mean(metric).is_none_or(|ms| ms >= bound_ms));
+            (holds && self.grid.has_policy_rows()).then_some(bound_ms)
+        };
+        self.grid.points_by_column().map(bound_ms).collect()
+    }
+
+    /// Returns whether a latency is marked as the best of its comparison although a lower one is not,
+    /// because that one has more errors.
+    pub fn passes_over_lower(&self, metric: &Metric) -> bool {
+        let is_passed_over = |group: &Vec<usize>| {
+            let cells = || {
+                group
+                    .iter()
+                    .filter_map(|point| self.rows[*point].cell(metric))
+            };
+            let best = || cells().filter(|cell| cell.is_best);
+            cells().any(|cell| {
+                !cell.is_best && best().any(|it| it.estimate.mean >= cell.estimate.mean)
+            })
+        };
+        metric.id.error_rate_of_latency().is_some()
+            && self.grid.comparisons.iter().any(is_passed_over)
+    }
+}

@@ -1,0 +1,65 @@
+//! Writes `points.csv`: one row per point, with its verdicts, and estimates with their confidence intervals.
+
+use std::io::{self, Write};
+
+use lbsim_runner::slo::Limit;
+use lbsim_runner::tables::{
+    Table, column_names, estimate_cells, float_cell, identifying_cells, seconds_cell,
+};
+use sim_core::metrics::columns::tables::{LOWER_BOUND_KEYS, POINT_KEYS, POINT_SUFFIXES};
+use sim_core::metrics::{LowerBound, Metric, MetricId};
+use sim_core::util::format::unique;
+
+use crate::analysis::report::{Report, Row};
+
+/// Writes the table.
+///
+/// # Errors
+/// Returns the error of `out`.
+pub fn write(report: &Report, out: &mut dyn Write) -> io::Result<()> {
+    let metrics = &report.metrics.used;
+    let names = column_names(
+        &[&POINT_KEYS[..], &LOWER_BOUND_KEYS].concat(),
+        metrics,
+        &POINT_SUFFIXES,
+    );
+    let values: Vec<_> = report.rows.iter().map(|row| &row.axis_values[..]).collect();
+    let mut table = Table::with_axes(&report.axes, &values, &names, out)?;
+    for (point, row) in report.rows.iter().enumerate() {
+        let duration_ns = row.study.duration_ns;
+        let mut cells = identifying_cells(&row.study, row.policy_index, &row.policy);
+        cells.extend([
+            row.runs.to_string(),
+            row.failed_runs.to_string(),
+            seconds_cell(duration_ns),
+            row.state.map_or_else(String::new, |it| it.to_string()),
+            row.is_too_short().to_string(),
+            seconds_cell(row.suggested_duration_ns.unwrap_or(duration_ns)),
+            row.slo.verdict.to_string(),
+            unique(row.missed_limits().map(Limit::name)).join(";"),
+            row.downtime
+                .map_or_else(String::new, |it| it.recovered_runs.to_string()),
+        ]);
+        cells.extend(
+            LowerBound::metrics()
+                .map(|metric| float_cell(row.lower_bound.and_then(|it| it.value_ms(metric)))),
+        );
+        cells.extend(metrics.iter().flat_map(|metric| metric_cells(row, metric)));
+        table.write_row(point, &cells)?;
+    }
+    table.finish()
+}
+
+fn metric_cells(row: &Row, metric: &Metric) -> impl Iterator<Item = String> {
+    let estimate = row.cell(metric).map(|cell| cell.estimate);
+    let values = match row.downtime {
+        Some(it) if metric.id == MetricId::DowntimeS => {
+            [it.median_s, it.min_s, it.max_s].map(Some).map(float_cell)
+        }
+        _ => estimate_cells(estimate, metric.is_fraction()),
+    };
+    let is_censored = estimate.is_some_and(|it| it.is_lower_bound);
+    values
+        .into_iter()
+        .chain(metric.id.can_be_censored().then(|| is_censored.to_string()))
+}

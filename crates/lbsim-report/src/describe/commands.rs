@@ -1,0 +1,69 @@
+//! Describes the experiments of `--why`, and writes the options and commands that reproduce a result.
+
+use lbsim_runner::fleets::name_of;
+use lbsim_runner::study::Assignment;
+use lbsim_runner::sweep::fleets::{Candidate, Entry};
+use lbsim_runner::sweep::values::parse_value;
+use sim_core::settings::overrides::UNSET;
+
+use crate::analysis::experiments::{Change, Experiment, Group};
+use crate::format::{number, shell_quote};
+
+/// Describes an experiment in a few words that include its key.
+pub fn describe(
+    Experiment {
+        group, key, change, ..
+    }: &Experiment,
+) -> String {
+    let words = match change {
+        Change::Unset(_) if *group == Group::Conditions => return format!("without `{key}`"),
+        Change::Unset(Some(UNSET)) => return format!("without `{key}`"),
+        Change::Unset(Some(value)) | Change::Policy(value) if !value.contains(' ') => {
+            return format!("`{key}={value}`");
+        }
+        Change::Unset(_) | Change::Policy(_) => {
+            return format!("the default of `{key}`");
+        }
+        Change::Set(value) => return format!("`{}`", argument(&(key.clone(), value.clone()))),
+        Change::WithoutFault {
+            kind,
+            at_ns,
+            moves_others,
+        } => {
+            let note = if *moves_others {
+                ", and later faults hit other machines"
+            } else {
+                ""
+            };
+            &format!("without {kind} at {}{note}", number::duration(*at_ns))
+        }
+        Change::FreshView => "the true server state",
+        Change::ConstantRate => "traffic at its base rate",
+        Change::UniformKeys => "no hot keys",
+        Change::EqualServers => "equal servers, same capacity",
+        Change::TwiceTheWorkers => "twice the workers",
+    };
+    format!("{words} (`{key}`)")
+}
+
+/// Formats an override as the argument of `--set`. Text has quotes only if it needs them.
+pub fn argument((key, value): &Assignment) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_./%".contains(c);
+    match value.as_str() {
+        Some(text) if text.chars().all(is_plain) && parse_value(text) == *value => {
+            format!("{key}={text}")
+        }
+        _ => format!("{key}={value}"),
+    }
+}
+
+/// Returns the command that repeats the runs of a policy in one fleet.
+pub fn command(seed: u32, entry: &Entry, candidate: &Candidate) -> String {
+    let changes = entry.changes.iter();
+    let changes = changes.map(|(key, value)| ("--set", format!("{key}={value}")));
+    let mut words = vec![format!("lbsim run {}", name_of(seed))];
+    for (option, argument) in std::iter::once(candidate.option()).chain(changes) {
+        words.extend([option.to_owned(), shell_quote(&argument)]);
+    }
+    words.join(" ")
+}

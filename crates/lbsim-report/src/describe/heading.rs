@@ -1,0 +1,164 @@
+//! The lines above the results, which say what was simulated.
+
+use sim_core::config::{Discipline, Scenario, ServerGroup};
+use sim_core::metrics::MetricId;
+use sim_core::model::distribution::ServiceDistribution;
+use sim_core::settings::one_of::SettingsEnum;
+use sim_core::util::format::unique;
+use sim_core::util::time::{Nanos, seconds};
+
+use super::scenario::{count_clients, describe_mean_load, describe_peak};
+use super::{common, periods, span};
+use crate::analysis::report::{Report, Row};
+use crate::format::number::{self, format_rounded_duration, percentage};
+
+/// More designs than these are counted, and not named.
+const MAX_NAMED_DESIGNS: usize = 2;
+
+/// Describes the load balancers and the load, the servers, a peak of the load, and the faults. A value that
+/// differs between the points is a range.
+pub fn lines(report: &Report) -> Vec<String> {
+    let rows = &report.rows;
+    let policy = common(rows.iter().map(|row| row.policy.clone()));
+    let durations_ns = rows.iter().map(|row| row.study.duration_ns as f64);
+    let parts = [
+        policy.filter(|_| !report.is_one_scenario()),
+        Some(describe_balancers(rows)),
+        describe_load(rows),
+        span(durations_ns, |ns| number::duration(ns as Nanos)).map(|length| {
+            format!(
+                "{} of {length}",
+                count(rows.iter().map(|row| row.runs as u32), "run")
+            )
+        }),
+    ];
+    let setup: Vec<String> = parts.into_iter().flatten().collect();
+    let mut lines = vec![
+        format!("{}: {}", report.name, setup.join(", ")),
+        describe_servers(rows),
+    ];
+    let peak = common(rows.iter().map(|row| describe_peak(&row.study)));
+    lines.extend(peak.flatten().map(|peak| format!("Load: {peak}")));
+    lines.extend(periods::describe_faults(report).map(|fault| format!("Fault: {fault}")));
+    lines
+}
+
+/// Formats a count or a range of counts with its noun: `1 server`, `4 to 8 servers`.
+fn count(counts: impl Iterator<Item = u32> + Clone, noun: &str) -> String {
+    let plural = if counts.clone().all(|count| count == 1) {
+        ""
+    } else {
+        "s"
+    };
+    let counts = span(counts.map(f64::from), number::count).unwrap_or_default();
+    format!("{counts} {noun}{plural}")
+}
+
+fn describe_balancers(rows: &[Row]) -> String {
+    let design = |row: &Row| {
+        let scenario = row.study.resolved_for(row.policy_index);
+        match scenario.effective_design() {
+            Some(design) => design.word(),
+            None if scenario.heartbeat.is_on => "custom design",
+            None => "no heartbeats",
+        }
+    };
+    let designs = match unique(rows.iter().map(design)) {
+        all if all.len() > MAX_NAMED_DESIGNS => format!("{} designs", all.len()),
+        all => all.join(" or "),
+    };
+    format!(
+        "{} ({designs})",
+        count(
+            rows.iter().map(|row| row.study.nodes.count),
+            "load balancer"
+        )
+    )
+}
+
+/// Describes the request rate and its share of the capacity. That of closed-loop clients depends on the
+/// latency, so only a run tells it.
+fn describe_load(rows: &[Row]) -> Option<String> {
+    let offered = |row: &Row| {
+        row.study
+            .offered_per_s()
+            .filter(|_| count_clients(&row.study) == 0)
+    };
+    let stated = common(rows.iter().map(|row| describe_mean_load(&row.study)));
+    if let Some(rates) = rows.iter().map(offered).collect::<Option<Vec<f64>>>() {
+        let shares = rates
+            .iter()
+            .zip(rows)
+            .map(|(rate, row)| rate / row.study.capacity_per_s());
+        let shares = span(shares, percentage)?;
+        let rates = span(rates, number::count)?;
+        return stated.or_else(|| Some(format!("{rates} req/s ({shares} of capacity)")));
+    }
+    let measured = rows.iter().filter_map(|row| {
+        let window = row.study.window();
+        Some(row.mean(MetricId::Arrived.metric())? / seconds(window.end - window.start))
+    });
+    let measured = span(measured, number::count).map(|rate| format!("{rate} req/s measured"));
+    stated
+        .into_iter()
+        .chain(measured)
+        .reduce(|stated, measured| format!("{stated}, {measured}"))
+}
+
+/// Describes the size of the servers, the discipline of their queues, and the distribution of their
+/// service times.
+fn describe_servers(rows: &[Row]) -> String {
+    let scenarios = || rows.iter().map(|row| &row.study.scenario);
+    let groups = || scenarios().flat_map(|scenario| &scenario.servers);
+    let queues = unique(groups().map(|group| match group.behavior.discipline {
+        Discipline::Fifo => "a FIFO queue",
+        Discipline::Lifo => "a LIFO queue",
+        Discipline::ProcessorSharing => "processor sharing",
+    }));
+    let service_time = if scenarios().all(|it| it.workload.has_traced_service_times()) {
+        "service times from the trace".to_owned()
+    } else {
+        describe_service_times(&scenarios().collect::<Vec<_>>())
+    };
+    format!(
+        "{} with {} and {}; {service_time}",
+        count(scenarios().map(Scenario::configured_count), "server"),
+        count(groups().map(|group| group.concurrency), "worker"),
+        queues.join(" or ")
+    )
+}
+
+fn describe_service_times(scenarios: &[&Scenario]) -> String {
+    let mut all: Vec<(&ServiceDistribution, f64)> = Vec::new();
+    for scenario in scenarios {
+        for ServerGroup {
+            service_time,
+            speed,
+            ..
+        } in &scenario.servers
+        {
+            let classes = scenario.requests.iter().map(|class| &class.service_time);
+            all.extend(classes.chain([service_time]).map(|it| (it, *speed)));
+        }
+    }
+    let all = unique(all.into_iter());
+    let describe = |name: &str, time_ns: fn(&ServiceDistribution) -> f64| {
+        let times_ns = all
+            .iter()
+            .map(|(distribution, speed)| time_ns(distribution) / speed);
+        format!(
+            "{name} {}",
+            span(times_ns, format_rounded_duration).unwrap_or_default()
+        )
+    };
+    let [mean, p50, p99] = [
+        describe("mean", ServiceDistribution::mean_ns),
+        describe("p50", |it| it.quantile_ns(0.5)),
+        describe("p99", |it| it.quantile_ns(0.99)),
+    ];
+    match unique(all.iter().map(|(distribution, _)| distribution.word()))[..] {
+        // These take their shape from the user's percentiles.
+        ["quantiles" | "empirical"] => format!("service time {p50}, {p99}"),
+        ref shapes => format!("service time {}, {mean}, {p99}", shapes.join(" or ")),
+    }
+}

@@ -1,0 +1,378 @@
+//! The rows below the tables: the answer, the notes and the assumptions.
+
+use std::mem::discriminant;
+
+use sim_core::metrics::metric;
+
+use sim_core::settings::assumed::Counter;
+use sim_core::settings::units::format_duration;
+
+use super::tables::describe_limit;
+use super::{common, labels};
+use crate::analysis::assumptions::{AssumedKey, Assumption};
+use crate::analysis::comparison::{CapacityAxis, Limit};
+use crate::analysis::notes::{Level, LimitBypass, Note, NoteKind};
+use crate::analysis::report::Report;
+use crate::format::facts::Facts;
+use crate::format::number::{self, duration, format_rounded_duration, percentage};
+use crate::format::{join_truncated, join_with_and, metrics};
+
+/// More values of a default than these are shortened to the first and the last.
+const MAX_VALUES: usize = 3;
+/// More names of points than these are replaced by their number, beside a count of events.
+const MAX_NAMES: usize = 2;
+
+/// Returns the rows `Result`, `Warning` and `Note`, and the row `Events` for the causes of errors that no
+/// default decides.
+pub fn findings(report: &Report) -> Facts {
+    let without_defaults = report
+        .assumptions
+        .iter()
+        .filter(|it| it.defaults.is_empty());
+    Facts::new()
+        .rows("Result", describe_answer(report))
+        .rows("Warning", describe_level(report, Level::Warning))
+        .rows("Note", describe_level(report, Level::Note))
+        .rows(
+            "Events",
+            without_defaults.map(|it| describe_events(report, it)),
+        )
+}
+
+/// States the smallest size or the highest load that meets the SLO, if all rows have the same. Otherwise
+/// their table has a column for it.
+fn describe_answer(report: &Report) -> Option<String> {
+    let (answer, axis) = (report.answer.as_ref()?, report.grid.columns.as_ref()?);
+    let limit = common(
+        answer
+            .limits
+            .iter()
+            .map(|limit| limit.map(|point| axis.positions[point])),
+    )?;
+    let subject = match answer.axis {
+        CapacityAxis::Load => "Highest tested load",
+        CapacityAxis::Servers => "Smallest tested size",
+    };
+    let value = describe_limit(axis, &answer.limits[0]);
+    (limit != Limit::Irregular).then(|| format!("{subject} that meets the SLO: {value}."))
+}
+
+/// Describes the notes of one level, each after the names of its points. Notes that differ only in a
+/// magnitude share a line, which has the gravest.
+pub fn describe_level(report: &Report, level: Level) -> Vec<String> {
+    let mut merged: Vec<Note> = Vec::new();
+    for note in report
+        .notes
+        .iter()
+        .filter(|note| note.kind.level() == level)
+    {
+        if !merged.iter_mut().any(|earlier| merge(earlier, note)) {
+            merged.push(note.clone());
+        }
+    }
+    let describe = |Note { kind, points }: &Note| match kind {
+        // It names the settings of its points itself.
+        NoteKind::KeysNotRead { .. } => message(report, kind),
+        _ => labels::with_points(report, points, &message(report, kind)),
+    };
+    merged.iter().map(describe).collect()
+}
+
+/// Adds `note` to an `earlier` one if one sentence can say both, and returns whether it did.
+fn merge(earlier: &mut Note, note: &Note) -> bool {
+    use NoteKind as Kind;
+    match (&mut earlier.kind, &note.kind) {
+        (
+            Kind::KeysNotRead { keys, with },
+            Kind::KeysNotRead {
+                keys: others,
+                with: more,
+            },
+        ) if keys == others => {
+            with.extend_from_slice(more);
+        }
+        (
+            kind,
+            other @ (Kind::ShortFailureTimeout { .. }
+            | Kind::RunEndsEarly { .. }
+            | Kind::TooShort { .. }
+            | Kind::NotRecovered { .. }
+            | Kind::UnlimitedLatency { .. }),
+        ) if discriminant(kind) == discriminant(other) => {
+            if *other > *kind {
+                *kind = other.clone();
+            }
+        }
+        _ => return false,
+    }
+    earlier.points.extend(&note.points);
+    earlier.points.sort_unstable();
+    true
+}
+
+/// Says what a note means, and what to do about it.
+#[expect(clippy::too_many_lines, reason = "it has one message per kind")]
+pub fn message(report: &Report, kind: &NoteKind) -> String {
+    use NoteKind as Kind;
+    let quote = |texts: &[String]| texts.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>();
+    let rounded = |ns: &u64| format_rounded_duration(*ns as f64);
+    match kind {
+        Kind::KeysNotRead { keys, with } => {
+            let verb = if keys.len() == 1 { "has" } else { "have" };
+            format!(
+                "{} {verb} no effect with {}.",
+                join_with_and(&quote(keys)),
+                join_truncated(&quote(with))
+            )
+        }
+        Kind::LimitExceeded { cause } => describe_bypass(cause),
+        Kind::NoEjection {
+            max_ejected,
+            servers,
+        } => format!(
+            "`outlier_detection.max_ejected={max_ejected}` lets none of {servers} servers be ejected. Raise it."
+        ),
+        Kind::SubsetHasAllServers { size, servers } => format!(
+            "A subset of {size} has all {servers} servers. To make it smaller, see `lbsim list keys subset`."
+        ),
+        Kind::ShortFailureTimeout { age_ns } => format!(
+            "Healthy servers will be marked as down, because a heartbeat can be up to {} old when the next \
+             one arrives. Set `heartbeat.failure_timeout` above that.",
+            duration(*age_ns)
+        ),
+        Kind::MonitorsNotReplaced => {
+            "Nothing replaces a monitor that is down, so a server without monitors can \
+            fail unnoticed. Add `[membership]`."
+                .to_owned()
+        }
+        Kind::ClientsWithoutKeys => {
+            "Each request of a client has a different key, so clients do not stay on one \
+            server. Set `workload.sessions = {}` to give each client one key."
+                .to_owned()
+        }
+        Kind::HeartbeatFaultIgnored => {
+            "Heartbeat faults have no effect, because real proxies use no heartbeats.".to_owned()
+        }
+        Kind::NoLoadReports => {
+            "In a design without load reports, only a load balancer's own requests count. To \
+            send the load in responses, set `heartbeat.piggyback=true`."
+                .to_owned()
+        }
+        Kind::FormulaWithoutReports => {
+            "Servers send no load reports, so `latency_ms` is 0 and `load` equals \
+            `active`. Use `response_ms`, or set `heartbeat.piggyback=true`."
+                .to_owned()
+        }
+        Kind::WeightsIgnored => "The servers' weights have no effect on round robin. \
+            `smooth_weighted_round_robin` uses them."
+            .to_owned(),
+        Kind::ZoneOverloaded { load, zone } => {
+            format!(
+                "The traffic in zone {zone} is {} of that zone's capacity.",
+                percentage(*load)
+            )
+        }
+        Kind::RunEndsEarly {
+            required_ns,
+            duration_ns,
+            is_trace,
+        } => format!(
+            "The run ends at {}, but {} until {}. Raise `--duration`.",
+            duration(*duration_ns),
+            if *is_trace {
+                "the trace lasts"
+            } else {
+                "the faults and their detection can last"
+            },
+            rounded(required_ns)
+        ),
+        Kind::TraceLengthDiffers {
+            trace_end_ns,
+            length_ns,
+        } => format!(
+            "`workload.arrivals.trace.length` is {}, but the trace lasts until {}. {}",
+            duration(*length_ns),
+            rounded(trace_end_ns),
+            if length_ns < trace_end_ns {
+                "That cuts the replay short; remove the key to replay all of it."
+            } else {
+                "The run ends with the trace."
+            }
+        ),
+        Kind::TraceEndsEarly {
+            trace_end_ns,
+            duration_ns,
+        } => format!(
+            "The trace ends at {}, so the run ends there and not at {}. To repeat the trace, set \
+             `workload.arrivals.trace.loop=true`.",
+            rounded(trace_end_ns),
+            duration(*duration_ns)
+        ),
+        Kind::FaultDuringWarmup {
+            fault_ns,
+            window_start_ns,
+        } => format!(
+            "The fault at {} ends before the measurement starts at {}. Shorten `warmup`.",
+            duration(*fault_ns),
+            duration(*window_start_ns)
+        ),
+        Kind::WarmupHidesFault {
+            fault_ns,
+            window_start_ns,
+        } => format!(
+            "The measurement starts at {}, so it omits requests that the fault at {} meets in flight. \
+             Shorten `warmup`, or start the fault later.",
+            duration(*window_start_ns),
+            duration(*fault_ns)
+        ),
+        Kind::FailedRuns => "Runs have failed; see the column `error` of runs.csv.".to_owned(),
+        Kind::TooShort {
+            duration_ns,
+            warmup_ns,
+        } => format!(
+            "The runs are too short to trust. Try `--duration {} --warmup {}`.",
+            format_duration(*duration_ns),
+            format_duration(*warmup_ns)
+        ),
+        Kind::AtCapacity => {
+            "At 100% of the capacity or more, latencies depend on the length of the run.".to_owned()
+        }
+        Kind::LittlesLawViolated { ratio } => format!(
+            "Little's law does not hold (little_ratio {ratio:.3}). This is a bug in lbsim; please report it \
+             with this scenario."
+        ),
+        Kind::UndetectedFailures => {
+            "The detection times leave out failures that were never detected. \
+            `missed_failures` counts them."
+                .to_owned()
+        }
+        Kind::HealthyEjections => "All ejections hit healthy servers.".to_owned(),
+        Kind::MissedBeforeFault => "The SLO is already missed before the fault.".to_owned(),
+        Kind::NoBaseline => {
+            "Without a baseline before the fault, the p99 latency has no limit.".to_owned()
+        }
+        Kind::NotRecovered { duration_ns } => {
+            format!(
+                "Use `--duration {}` to see whether the service recovers later.",
+                format_duration(*duration_ns)
+            )
+        }
+        Kind::Unclear { runs } => format!("The verdict is unclear. Try `--replications {runs}`."),
+        Kind::UnlimitedLatency { p99_ms } => format!(
+            "The p99 latency is up to {}, and has no limit. Set one with `--slo p99=`.",
+            number::millis(*p99_ms)
+        ),
+        Kind::NoDowntime => {
+            "The limit on the downtime has no effect, because no fault starts or ends during the \
+            measurement."
+                .to_owned()
+        }
+        Kind::NoValue { metric } => format!("No run has a value for {metric}."),
+        Kind::UnequalRuns {
+            shortest_ns,
+            longest_ns,
+            metrics: names,
+        } => {
+            let labels: Vec<_> = names
+                .iter()
+                .filter_map(|name| metric(name))
+                .map(metrics::label)
+                .collect();
+            format!(
+                "The runs last from {} to {}, which affects the {}. Set one `--duration`.",
+                duration(*shortest_ns),
+                duration(*longest_ns),
+                join_with_and(&labels)
+            )
+        }
+        Kind::UnequalLoad => {
+            "The request rate is a percentage of the capacity, so it changes with it.".to_owned()
+        }
+        Kind::AxisWithoutEffect { key } => {
+            format!("`{key}` has no effect here: all of its values give the same results.")
+        }
+        Kind::SkippedLines { trace } => format!("Trace {}", report.traces[*trace]),
+    }
+}
+
+/// Says that the policy can exceed `servers.N.limit`, and how to prevent it.
+fn describe_bypass(cause: &LimitBypass) -> String {
+    const QUEUE: &str = "`on_no_server.queue.per_server=true`";
+    let (reason, fix) = match cause {
+        LimitBypass::GateIsOff(key) => (
+            "`capacity_gate` is false",
+            &*format!("`{key}=true`. With `on_no_server=queue`, requests then wait"),
+        ),
+        LimitBypass::NoGate => ("there is no `capacity_gate`", QUEUE),
+        LimitBypass::LeastBad => ("of `on_no_server=least_bad`", "`on_no_server=queue`"),
+        LimitBypass::Connections => ("requests follow their connection", QUEUE),
+        LimitBypass::Sticky => ("requests follow their session", "`sticky.when_full=move`"),
+    };
+    format!("`servers.N.limit` does not hold, because {reason}. Set {fix}.")
+}
+
+/// Returns, for each kind of event, the defaults that act on it as `key=value`, and how often it occurred.
+pub fn assumptions(report: &Report) -> Vec<(Vec<String>, String)> {
+    let format = |AssumedKey { key, values }: &AssumedKey| match &values[..] {
+        [first, .., last] if values.len() > MAX_VALUES => format!("{key}={first},...,{last}"),
+        _ => format!("{key}={}", values.join(",")),
+    };
+    let describe = |it: &Assumption| {
+        (
+            it.defaults.iter().map(format).collect(),
+            describe_events(report, it),
+        )
+    };
+    let with_defaults = report
+        .assumptions
+        .iter()
+        .filter(|it| !it.defaults.is_empty());
+    with_defaults.map(describe).collect()
+}
+
+/// Counts the events of one run, and names the points that have them unless all do.
+fn describe_events(
+    report: &Report,
+    Assumption {
+        counter,
+        count,
+        points,
+        ..
+    }: &Assumption,
+) -> String {
+    let Some(counter) = counter else {
+        return "differs between the points".to_owned();
+    };
+    let events = match counter {
+        Counter::NoServer => "rejected for lack of a server",
+        Counter::OverLimit => "rejected at a load balancer's limit",
+        Counter::FullServer => "met a full server",
+        Counter::TimedOut => "timed out",
+        Counter::AttemptTimedOut => "attempts timed out",
+        Counter::Unfinished => "never ended",
+        Counter::DownServer => "sent to a server that was down or cut off",
+        Counter::Lost => "lost in a crash",
+        Counter::ErrorResponse => "got an error response",
+        Counter::FalseFailure => "healthy servers marked as down",
+        Counter::FalseSuspicion => "live load balancers suspected",
+        Counter::Ejection => "ejections",
+        Counter::Panic => "panics",
+        Counter::Retry => "retries",
+        Counter::RetryDenied => "retries denied",
+        Counter::Queued => "waited at a load balancer",
+        Counter::Connection => "connections opened",
+        Counter::HealthCheck => "health checks per second",
+        Counter::Gossip => "gossip messages per second",
+        Counter::ZonePick => "picks among zones",
+        Counter::HeartbeatPick => "picks used heartbeats",
+    };
+    let place = match &labels::points(report, points)[..] {
+        [] => String::new(),
+        names if names.len() <= MAX_NAMES && !names[0].starts_with('(') => {
+            format!(" ({})", names.join(", "))
+        }
+        _ => format!(" ({} of {} points)", points.len(), report.rows.len()),
+    };
+    let up_to = if points.len() > 1 { "up to " } else { "" };
+    format!("{up_to}{} {events}{place}", number::count(*count))
+}

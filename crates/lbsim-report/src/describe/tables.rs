@@ -1,0 +1,618 @@
+//! The tables of results, and the legend below them.
+
+use std::iter::once;
+
+use lbsim_runner::slo::{self, SloVerdict};
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{Metric, MetricId, metric};
+use sim_core::model::incident::DEFAULT_MAX_P99_FACTOR;
+use sim_core::util::format::unique;
+use sim_core::util::statistics::Interval;
+
+use super::labels;
+use crate::analysis::comparison::{CapacityAxis, Dimension, Limit};
+use crate::analysis::report::{Report, Row, ZONE_METRICS};
+use crate::format::number::{self, EstimateParts, percentage, pluralize};
+use crate::format::table::{Column, Table};
+use crate::format::{join_truncated, metrics, style};
+
+/// The name of the row or the line of the lower bound.
+pub const LOWER_BOUND: &str = "lower bound";
+/// Says what the lower bound is.
+pub const LOWER_BOUND_LEGEND: &str = "The lower bound is the latency of an ideal load balancer on the same \
+    servers. It is left out where noise or failed requests put a policy below it.";
+/// Explains the sign before a value that would be higher in a longer run.
+pub const GROWING_LEGEND: &str = "> still growing when the run ends";
+const INTERVAL_LEGEND: &str = "± 95% confidence interval";
+/// The most zones that get their own rows in the table of all metrics.
+const MAX_ZONES: usize = 6;
+
+/// A table with the text above and below it.
+pub struct Captioned {
+    /// What the cells show, if the headers do not say it.
+    pub title: Option<String>,
+    /// The table.
+    pub table: Table,
+    /// The explanations of its marks and labels.
+    pub footnotes: Vec<String>,
+}
+
+/// Formats the shown metrics of all points: as one list, or as one matrix per metric. The last table has the
+/// legend of all. Intervals and minor columns are left out if a table would be wider than `width`. With
+/// `is_verbose`, the minor metrics get matrices too.
+pub fn results(report: &Report, is_verbose: bool, width: usize) -> Vec<Captioned> {
+    let builder = || Builder {
+        report,
+        width,
+        legend: Vec::new(),
+    };
+    let grid = &report.grid;
+    let Some(axis) = grid.columns.as_ref().filter(|_| !grid.rows.is_empty()) else {
+        return builder().list();
+    };
+    let tabulated = if is_verbose {
+        report.metrics.detailed()
+    } else {
+        report.metrics.tabulated()
+    };
+    let (matrices, has_room) = builder().matrices(axis, &tabulated);
+    // Names are long and few, so they read better as rows than as a table in pieces, or as more lines.
+    let height = matrices
+        .iter()
+        .map(|it| it.table.to_string().lines().count() + 2)
+        .sum::<usize>();
+    if axis.is_categorical() && (!has_room || matrices.len() > 1 && report.rows.len() < height) {
+        return builder().list();
+    }
+    matrices
+}
+
+struct Builder<'a> {
+    report: &'a Report,
+    /// The width that a table should not exceed.
+    width: usize,
+    /// The symbols that the cells use, with their meanings.
+    legend: Vec<&'static str>,
+}
+
+/// What the cells of a column show besides the value of `metric`.
+#[derive(Clone, Copy)]
+struct CellStyle<'a> {
+    metric: &'a Metric,
+    /// Whether they have their confidence interval or their range.
+    has_spread: bool,
+    /// Whether they mark runs that are too short.
+    marks_short_runs: bool,
+    /// Whether they mark an unclear verdict.
+    marks_unclear: bool,
+}
+
+impl<'a> CellStyle<'a> {
+    const fn new(metric: &'a Metric, has_spread: bool) -> Self {
+        Self {
+            metric,
+            has_spread,
+            marks_short_runs: false,
+            marks_unclear: false,
+        }
+    }
+}
+
+impl Builder<'_> {
+    /// Builds one row per point, and one column per metric.
+    fn list(mut self) -> Vec<Captioned> {
+        let report = self.report;
+        let (selection, points) = (&report.metrics, report.order());
+        let bound_ms =
+            |metric| Some(report.lower_bounds_ms(metric)?[0]).filter(|_| report.is_one_scenario());
+        let has_bound = bound_ms(selection.shown[0]).is_some();
+        let mut columns = self.label_columns(report.grid.dimensions(), &points, has_bound);
+        let label_count = columns.len();
+        let cells: Vec<_> = points.iter().copied().map(Some).collect();
+        let mut column = |style: CellStyle<'static>| {
+            let bound_ms = bound_ms(style.metric).filter(|_| has_bound);
+            self.column(&metrics::header(style.metric), style, &cells, bound_ms)
+        };
+        for (index, metric) in selection.shown.iter().enumerate() {
+            let has_spread = !selection.is_conditional(metric);
+            columns.push(column(CellStyle {
+                marks_short_runs: index == 0,
+                ..CellStyle::new(metric, has_spread)
+            }));
+            if index == 0 && report.is_ranking() && !selection.is_incident {
+                columns.extend(difference_column(report, &points, metric));
+            }
+        }
+        let others = selection.secondary.iter().chain(&selection.minor);
+        let others =
+            others.filter(|metric| selection.errors.is_none_or(|it| it.name != metric.name));
+        columns.extend(others.map(|metric| column(CellStyle::new(metric, false)).optional()));
+        columns.extend(
+            selection
+                .errors
+                .map(|metric| column(CellStyle::new(metric, true))),
+        );
+        let rows = || points.iter().map(|point| &report.rows[*point]);
+        if report.is_judged() {
+            columns.push(Column::text("SLO", rows().map(format_verdict)));
+        }
+        columns.extend(text_column("STATUS", rows().map(format_status)));
+        let table = Table::fitting(columns, self.width).labels(label_count);
+        vec![Captioned {
+            title: None,
+            table,
+            footnotes: self.footnotes(),
+        }]
+    }
+
+    /// Builds one matrix per metric. Also returns whether all of them have room for their intervals.
+    fn matrices(mut self, axis: &Dimension, tabulated: &[&Metric]) -> (Vec<Captioned>, bool) {
+        let report = self.report;
+        let has_errors = tabulated
+            .iter()
+            .any(|it| matches!(it.id, MetricId::Errors | MetricId::ErrorRate));
+        let mut summary = self.summarize_rows(axis, !has_errors);
+        let (mut tables, mut has_room) = (Vec::new(), true);
+        for metric in tabulated {
+            let (summary, is_first) = (std::mem::take(&mut summary), tables.is_empty());
+            let style = |has_spread| CellStyle {
+                marks_short_runs: is_first,
+                marks_unclear: is_first && report.answer.is_some(),
+                ..CellStyle::new(metric, has_spread)
+            };
+            let legend = self.legend.clone();
+            let mut table = self.matrix(
+                axis,
+                style(!report.metrics.is_conditional(metric)),
+                &summary,
+            );
+            if table.width() > self.width {
+                (self.legend, has_room) = (legend, false);
+                table = self.matrix(axis, style(false), &summary);
+            }
+            let title = Some(metrics::label_with_unit(metric));
+            tables.push(Captioned {
+                title,
+                table,
+                footnotes: Vec::new(),
+            });
+        }
+        if let Some(last) = tables.last_mut() {
+            last.footnotes = self.footnotes();
+            for follower in &axis.followers {
+                let columns = report.grid.points_by_column();
+                let values: Vec<_> = columns
+                    .map(|it| labels::value(report, follower, follower.value_of(it[0])))
+                    .collect();
+                last.footnotes.push(format!(
+                    "`{}` varies with the columns: {}.",
+                    follower.key,
+                    values.join(", ")
+                ));
+            }
+        }
+        (tables, has_room)
+    }
+
+    /// Builds one column per value of `axis`, followed by those of `summary`.
+    fn matrix(&mut self, axis: &Dimension, style: CellStyle<'_>, summary: &[Column]) -> Table {
+        let (report, grid) = (self.report, &self.report.grid);
+        let bounds_ms = report.lower_bounds_ms(style.metric);
+        let rows: Vec<_> = grid.row_points().collect();
+        let mut columns = self.label_columns(grid.rows.iter(), &rows, bounds_ms.is_some());
+        let label_count = columns.len();
+        for (index, value) in axis.values.iter().enumerate() {
+            let points: Vec<_> = grid.cells.iter().map(|row| row[index]).collect();
+            let bound_ms = bounds_ms.as_ref().map(|it| it[index]);
+            columns.push(self.column(
+                &labels::value(report, axis, value),
+                style,
+                &points,
+                bound_ms,
+            ));
+        }
+        columns.extend_from_slice(summary);
+        Table::fitting(columns, self.width)
+            .labels(label_count)
+            .group(label_count, labels::axis(report, axis))
+    }
+
+    /// Builds the columns that say what the cells of a matrix cannot: the errors of each row if
+    /// `shows_errors`, its limit or its verdicts, and the values of `axis` at which it has a status.
+    fn summarize_rows(&self, axis: &Dimension, shows_errors: bool) -> Vec<Column> {
+        let report = self.report;
+        let rows = || {
+            report
+                .grid
+                .cells
+                .iter()
+                .map(|row| row.iter().flatten().copied().collect::<Vec<_>>())
+        };
+        // Says where in a row each text holds, unless it does everywhere. The usual one is then left out.
+        let locate =
+            |points: Vec<usize>, format: fn(&Row) -> String, is_usual: fn(&Row) -> bool| {
+                let texts: Vec<String> = points
+                    .iter()
+                    .map(|point| format(&report.rows[*point]))
+                    .collect();
+                if texts.iter().all(|text| *text == texts[0]) {
+                    return texts[0].clone();
+                }
+                let notable = points
+                    .iter()
+                    .zip(&texts)
+                    .filter(|(point, _)| !is_usual(&report.rows[**point]));
+                let place = |text: &String| {
+                    let holding = notable.clone().filter(|(_, other)| *other == text);
+                    let values: Vec<_> = holding
+                        .map(|(it, _)| labels::value(report, axis, axis.value_of(*it)))
+                        .collect();
+                    format!("{text} at {}", join_truncated(&values))
+                };
+                let distinct = unique(notable.clone().map(|(_, text)| text));
+                distinct
+                    .into_iter()
+                    .map(place)
+                    .collect::<Vec<_>>()
+                    .join("; ")
+            };
+        let error_rate = |point: usize| {
+            report.rows[point]
+                .mean(MetricId::ErrorRate.metric())
+                .unwrap_or(0.0)
+        };
+        let mut columns = Vec::new();
+        if shows_errors && report.grid.points().any(|point| error_rate(point) > 0.0) {
+            let highest =
+                |row: Vec<usize>| percentage(row.into_iter().map(error_rate).fold(0.0, f64::max));
+            columns.push(Column::numbers("MAX ERROR RATE", rows().map(highest)));
+        }
+        if let Some(answer) = &report.answer {
+            let header = match answer.axis {
+                CapacityAxis::Load => "HIGHEST LOAD",
+                CapacityAxis::Servers => "SMALLEST SIZE",
+            };
+            let describe = |(limit, points): (&Limit, Vec<usize>)| {
+                let missed = points
+                    .iter()
+                    .flat_map(|point| report.rows[*point].missed_limits());
+                match limit {
+                    Limit::None => format!("none{}", name_limits(missed)),
+                    _ => describe_limit(axis, limit),
+                }
+            };
+            columns.push(Column::text(
+                header,
+                answer.limits.iter().zip(rows()).map(describe),
+            ));
+        } else if report.is_judged() {
+            let verdicts = rows()
+                .map(|row| locate(row, format_verdict, |it| it.slo.verdict == SloVerdict::Met));
+            columns.push(Column::text("SLO", verdicts));
+        }
+        let statuses =
+            rows().map(|row| locate(row, format_status, |it| list_problems(it).is_empty()));
+        columns.extend(text_column("STATUS", statuses));
+        columns
+    }
+
+    /// Builds the columns that name `points`: one per dimension, and one per key that follows it. A
+    /// value is left out while it and those before it are the same as in the row above.
+    fn label_columns<'d>(
+        &self,
+        dimensions: impl Iterator<Item = &'d Dimension>,
+        points: &[usize],
+        has_bound: bool,
+    ) -> Vec<Column> {
+        let mut repeats: Vec<bool> = (0..points.len()).map(|row| row > 0).collect();
+        let mut columns = Vec::new();
+        for dimension in dimensions {
+            for (repeats, [above, point]) in repeats[1..].iter_mut().zip(points.array_windows()) {
+                *repeats &= dimension.positions[*above] == dimension.positions[*point];
+            }
+            for shown in once(dimension).chain(&dimension.followers) {
+                let names = points.iter().zip(&repeats).map(|(point, repeats)| {
+                    if *repeats {
+                        String::new()
+                    } else {
+                        labels::value(self.report, shown, shown.value_of(*point))
+                    }
+                });
+                let header = if shown.is_policy() {
+                    "POLICY"
+                } else {
+                    labels::axis(self.report, shown)
+                };
+                columns.push(Column::text(
+                    header,
+                    names.chain(has_bound.then(|| style::dim(LOWER_BOUND))),
+                ));
+            }
+        }
+        columns
+    }
+
+    /// Formats a metric of each point with its marks, followed by its lower bound.
+    fn column(
+        &mut self,
+        header: &str,
+        style: CellStyle<'_>,
+        points: &[Option<usize>],
+        bound_ms: Option<f64>,
+    ) -> Column {
+        let report = self.report;
+        let (mut estimates, mut symbols): (Vec<_>, Vec<_>) = points
+            .iter()
+            .map(|point| match point.map(|point| &report.rows[point]) {
+                Some(row) if row.shows(style.metric, &report.metrics) => self.cell(row, style),
+                _ => Default::default(),
+            })
+            .unzip();
+        estimates.extend(bound_ms.map(|mean| {
+            number::estimate(Interval {
+                mean,
+                half_width: None,
+                is_lower_bound: false,
+            })
+        }));
+        symbols.resize(estimates.len(), String::new());
+        let estimates = number::align(estimates);
+        let Some(width @ 1..) = symbols.iter().map(String::len).max() else {
+            return Column::numbers(header, estimates);
+        };
+        let cells = estimates.iter().zip(symbols);
+        let cells = cells.map(|(estimate, symbols)| {
+            format!("{estimate} {}", style::warn(format!("{symbols:width$}")))
+        });
+        Column::numbers(format!("{header} {:width$}", ""), cells)
+    }
+
+    /// Returns the value of a row and the symbols that follow it, and adds its marks to the legend.
+    fn cell(&mut self, row: &Row, style: CellStyle<'_>) -> (EstimateParts, String) {
+        let cell = row.cell(style.metric);
+        let estimate = if style.has_spread {
+            metrics::format_with_spread(row, style.metric)
+        } else {
+            metrics::format_mean(style.metric, cell).into()
+        };
+        let best = if row.runs > 1 {
+            "* best, with ties"
+        } else {
+            "* best in a single run"
+        };
+        let is_downtime = style.metric.id == MetricId::DowntimeS;
+        let mut symbols = String::new();
+        for (holds, symbol, meaning) in [
+            (cell.is_some_and(|it| it.is_best), "*", best),
+            (
+                style.marks_unclear && row.slo.verdict == SloVerdict::Unclear,
+                "?",
+                "? unclear verdict",
+            ),
+            (
+                style.marks_short_runs && row.is_too_short(),
+                "~",
+                "~ runs too short",
+            ),
+            (
+                cell.is_some_and(|it| it.estimate.is_lower_bound && it.timeout.is_none()),
+                "",
+                GROWING_LEGEND,
+            ),
+            (estimate.half_width.is_some(), "", INTERVAL_LEGEND),
+            (
+                is_downtime && style.has_spread && row.runs > 1,
+                "",
+                "downtime: median (range)",
+            ),
+        ] {
+            if holds {
+                symbols += symbol;
+                self.legend.push(meaning);
+            }
+        }
+        (estimate, symbols)
+    }
+
+    /// Explains the marks of the tables, states the SLO, and spells out the labels.
+    fn footnotes(&self) -> Vec<String> {
+        let report = self.report;
+        let mut entries = unique(self.legend.iter().copied());
+        entries.sort_unstable();
+        let mut lines: Vec<String> = Vec::new();
+        for entry in entries {
+            match lines.last_mut() {
+                Some(line) if style::width(line) + 3 + style::width(entry) <= self.width => {
+                    line.extend(["   ", entry])
+                }
+                _ => lines.push(entry.to_owned()),
+            }
+        }
+        if report
+            .metrics
+            .shown
+            .iter()
+            .any(|metric| report.passes_over_lower(metric))
+        {
+            lines.push("A latency with clearly more errors is never the best.".to_owned());
+        }
+        lines.extend(describe_slo(report));
+        lines.extend(labels::footnotes(report));
+        lines
+    }
+}
+
+/// Lists the limits that were applied, in one line for each distinct SLO. There are none if nothing that is
+/// shown depends on them.
+pub fn describe_slo(report: &Report) -> Vec<String> {
+    let limits = |row: &Row| row.study.slo_limits_for(Some(row.config().name()));
+    let describe = |slo: Vec<slo::Limit>| {
+        let points: Vec<usize> = (0..report.rows.len())
+            .filter(|it| limits(&report.rows[*it]) == slo)
+            .collect();
+        let checks = || {
+            points
+                .iter()
+                .flat_map(|point| &report.rows[*point].slo.checks)
+        };
+        let applied = slo
+            .iter()
+            .filter(|limit| checks().any(|(it, _)| it == *limit));
+        let applied: Vec<String> = applied.map(describe_slo_limit).collect();
+        match &labels::points(report, &points)[..] {
+            [] => format!("SLO: {}", applied.join(", ")),
+            names => format!("SLO for {}: {}", join_truncated(names), applied.join(", ")),
+        }
+    };
+    let distinct = unique(
+        report
+            .rows
+            .iter()
+            .filter(|_| report.depends_on_slo())
+            .map(limits),
+    );
+    distinct.into_iter().map(describe).collect()
+}
+
+fn describe_slo_limit(limit: &slo::Limit) -> String {
+    match limit {
+        slo::Limit::Bound(bound) => {
+            let metric = metric(&bound.metric).expect("a valid scenario names only metrics");
+            let value = metrics::format_with_unit(metric, bound.bound);
+            format!("{} {} {value}", name_limit(limit), bound.comparison)
+        }
+        slo::Limit::BaselineP99 => format!(
+            "p99 <= {} that before the fault",
+            number::multiple(DEFAULT_MAX_P99_FACTOR)
+        ),
+        slo::Limit::SteadyQueues => "steady queues".to_owned(),
+    }
+}
+
+/// Names what a limit is about in a word or two: `p99`, `error rate`.
+fn name_limit(limit: &slo::Limit) -> String {
+    match metric(limit.name()) {
+        Some(metric)
+            if metric.scope.is_none()
+                && let Some(rank) = metric.id.latency_percentile() =>
+        {
+            rank.to_string()
+        }
+        Some(metric) => metrics::label(metric),
+        None => limit.name().to_owned(),
+    }
+}
+
+/// Names limits in parentheses after a space, if there are any.
+fn name_limits<'l>(limits: impl Iterator<Item = &'l slo::Limit>) -> String {
+    match &unique(limits.map(name_limit))[..] {
+        [] => String::new(),
+        names => format!(" ({})", names.join(", ")),
+    }
+}
+
+/// Formats the verdict on the SLO in its color, with the limits that are missed: `missed (p99)`.
+fn format_verdict(row: &Row) -> String {
+    match row.slo.verdict {
+        SloVerdict::Met => style::pass(SloVerdict::Met),
+        verdict => style::warn(verdict) + &name_limits(row.missed_limits()),
+    }
+}
+
+/// Describes how far a row meets the SLO. `axis` has the loads or the sizes.
+pub(super) fn describe_limit(axis: &Dimension, limit: &Limit) -> String {
+    match limit.map(|point| axis.value_of(point)) {
+        Limit::At(value) => value.to_owned(),
+        Limit::Uncertain { at: None, possibly } => format!("possibly {possibly}"),
+        Limit::Uncertain {
+            at: Some(at),
+            possibly,
+        } => format!("{at} (possibly {possibly})"),
+        Limit::None => "none".to_owned(),
+        Limit::Irregular => "no clear limit".to_owned(),
+    }
+}
+
+/// Says that the servers of a row do not keep up, and how many of its runs failed.
+fn list_problems(row: &Row) -> Vec<String> {
+    let state = match row.state {
+        Some(Verdict::Backlogged) => Some(style::warn("queues keep growing")),
+        Some(Verdict::Overloaded) => Some(style::warn("overloaded")),
+        _ => None,
+    };
+    let failed = (row.failed_runs > 0).then(|| {
+        style::fail(format!(
+            "{} failed",
+            pluralize(row.failed_runs as u64, "run")
+        ))
+    });
+    state.into_iter().chain(failed).collect()
+}
+
+fn format_status(row: &Row) -> String {
+    list_problems(row).join(", ")
+}
+
+/// Returns a left-aligned column, or `None` if all its cells are empty.
+fn text_column(header: &str, cells: impl Iterator<Item = String>) -> Option<Column> {
+    let cells: Vec<String> = cells.collect();
+    let has_text = cells.iter().any(|cell| !cell.is_empty());
+    has_text.then(|| Column::text(header, cells))
+}
+
+/// Relates each value to that of the first point. Returns `None` if that is 0 or is not the best.
+fn difference_column(report: &Report, points: &[usize], metric: &Metric) -> Option<Column> {
+    let best = report.rows[points[0]].cell(metric)?;
+    if !best.is_best || best.estimate.mean <= 0.0 {
+        return None;
+    }
+    let difference = |point: &usize| match report.rows[*point].cell(metric) {
+        Some(cell) if cell.is_final() => {
+            number::signed_percent(100.0 * (cell.estimate.mean / best.estimate.mean - 1.0))
+        }
+        _ => String::new(),
+    };
+    let cells = once(String::new()).chain(points[1..].iter().map(difference));
+    Some(Column::numbers("VS ROW 1", cells).optional())
+}
+
+/// Builds a table with one row per metric that has a value, and one column per policy. Returns `None` if
+/// the points differ in more than the policy.
+pub fn all_metrics(report: &Report) -> Option<Table> {
+    if !report.is_one_scenario() {
+        return None;
+    }
+    let mut known = report.metrics.used.clone();
+    known.retain(|metric| report.rows.iter().any(|row| row.cell(metric).is_some()));
+    let zones = report.rows[0].study.zone_names();
+    let in_zones = zones.iter().take(report.rows[0].zones.len().min(MAX_ZONES));
+    let in_zones =
+        in_zones.flat_map(|zone| ZONE_METRICS.map(|id| format!("{} in {zone}", id.name())));
+    let names = known
+        .iter()
+        .map(|metric| metric.name.to_owned())
+        .chain(in_zones);
+    let column = |row: &Row| {
+        let in_zones = row
+            .zones
+            .iter()
+            .take(MAX_ZONES)
+            .flat_map(|cells| cells.iter().zip(ZONE_METRICS));
+        let in_zones = in_zones.map(|(cell, id)| metrics::format_cell(id.metric(), *cell));
+        let cells = known
+            .iter()
+            .map(|metric| metrics::format_with_spread(row, metric));
+        Column::numbers(&row.policy, number::align(cells.chain(in_zones)))
+    };
+    let columns = once(Column::text("METRIC", names)).chain(report.rows.iter().map(column));
+    Some(Table::from_columns(columns.collect()))
+}
+
+/// Builds a table that describes each policy in one line.
+pub fn policies(report: &Report) -> Table {
+    let rows = report
+        .rows
+        .iter()
+        .map(|row| [&*row.policy, row.config().description()]);
+    Table::new(["POLICY", "DESCRIPTION"]).rows(unique(rows))
+}

@@ -1,0 +1,155 @@
+//! The document of `lbsim run --json` and `lbsim sweep --json`. `docs/reference/json.md` describes it.
+
+use std::collections::BTreeMap;
+use std::ops::Not;
+use std::path::Path;
+
+use lbsim_runner::json::to_value;
+use lbsim_runner::slo::{Limit, SloVerdict};
+use lbsim_runner::tables::possible_ends;
+use serde::Serialize;
+use serde_json::{Value, json};
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{LowerBound, Metric};
+use sim_core::util::format::unique;
+use sim_core::util::time::seconds;
+
+use super::experiments::ExplanationJson;
+use crate::analysis::notes::{Level, Note};
+use crate::analysis::report::{Report, Row};
+use crate::describe::notes::message;
+
+#[derive(Serialize)]
+struct RowJson<'a> {
+    policy: &'a str,
+    seed: u64,
+    replications: usize,
+    failed: usize,
+    duration_s: f64,
+    warmup_s: f64,
+    verdict: Option<Verdict>,
+    slo: SloVerdict,
+    slo_missed: Vec<&'a str>,
+    too_short: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suggested_duration_s: Option<f64>,
+    metrics: BTreeMap<&'static str, CellJson>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lower_bound: BTreeMap<&'static str, f64>,
+}
+
+#[derive(Serialize)]
+struct CellJson {
+    unit: &'static str,
+    mean: Option<f64>,
+    ci_low: Option<f64>,
+    ci_high: Option<f64>,
+    #[serde(skip_serializing_if = "Not::not")]
+    censored: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    timeout: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    best: bool,
+}
+
+/// Returns the verdicts of a row, and its values of `metrics`.
+pub fn row(row: &Row, metrics: &[&Metric]) -> Value {
+    let entry = |metric: &&Metric| {
+        let cell = row.cell(metric);
+        let [ci_low, ci_high] = cell.map_or([None; 2], |it| {
+            possible_ends(it.estimate, metric.is_fraction())
+        });
+        let json = CellJson {
+            unit: metric.unit,
+            mean: row.mean(metric),
+            ci_low,
+            ci_high,
+            censored: cell.is_some_and(|it| it.estimate.is_lower_bound),
+            timeout: cell.is_some_and(|it| it.timeout.is_some()),
+            best: cell.is_some_and(|it| it.is_best),
+        };
+        (metric.name, json)
+    };
+    let bounded = |metric: &'static Metric| Some((metric.name, row.lower_bound?.value_ms(metric)?));
+    to_value(&RowJson {
+        policy: &row.policy,
+        seed: row.study.seed,
+        replications: row.runs,
+        failed: row.failed_runs,
+        duration_s: seconds(row.study.duration_ns),
+        warmup_s: seconds(row.study.warmup_ns),
+        verdict: row.state,
+        slo: row.slo.verdict,
+        slo_missed: unique(row.missed_limits().map(Limit::name)),
+        too_short: row.is_too_short(),
+        suggested_duration_s: row.suggested_duration_ns.map(seconds),
+        metrics: metrics.iter().map(entry).collect(),
+        lower_bound: LowerBound::metrics()
+            .into_iter()
+            .filter_map(bounded)
+            .collect(),
+    })
+}
+
+/// Formats a report as one line. `out` is its results directory, if it has one.
+pub fn document(report: &Report, out: Option<&Path>) -> String {
+    let point = |(index, it): (usize, &Row)| {
+        let mut json = row(it, &report.metrics.reported);
+        json["point"] = index.into();
+        json["axes"] = json!(
+            report
+                .axes
+                .iter()
+                .zip(&it.axis_values)
+                .collect::<BTreeMap<_, _>>()
+        );
+        json
+    };
+    let note = |note: &Note| {
+        let mut json = to_value(note);
+        json["level"] = json!(note.kind.level());
+        json["message"] = message(report, &note.kind).into();
+        json
+    };
+    let warnings = report
+        .notes
+        .iter()
+        .filter(|it| it.kind.level() == Level::Warning);
+    let mut document = json!({
+        "name": report.name,
+        "out": out.map(|path| path.display().to_string()),
+        "runs": report.rows.iter().map(|row| row.runs).sum::<usize>(),
+        "failed": report.rows.iter().map(|row| row.failed_runs).sum::<usize>(),
+        "shown": Vec::from_iter(report.metrics.shown.iter().map(|metric| metric.name)),
+        "points": Vec::from_iter(report.rows.iter().enumerate().map(point)),
+        "limits": limits(report),
+        "notes": Vec::from_iter(report.notes.iter().map(note)),
+        "warnings": Vec::from_iter(warnings.map(|it| message(report, &it.kind))),
+        "assumed": report.assumptions,
+        "expect": report.assertions,
+        "traces": report.traces,
+    });
+    if let Some(explanation) = &report.explanation {
+        document["why"] = to_value(&ExplanationJson::new(explanation));
+    }
+    super::versioned_line(&document)
+}
+
+/// Returns the smallest size or the highest load of each row, with the values of the other keys.
+fn limits(report: &Report) -> Vec<Value> {
+    let grid = &report.grid;
+    let (Some(answer), Some(axis)) = (&report.answer, &grid.columns) else {
+        return Vec::new();
+    };
+    let mut limits = Vec::new();
+    for (first, limit) in grid.row_points().zip(&answer.limits) {
+        let setting: BTreeMap<_, _> = grid
+            .rows
+            .iter()
+            .map(|it| (&it.key, it.value_of(first)))
+            .collect();
+        limits
+            .push(json!({ "setting": setting, "limit": limit.map(|point| axis.value_of(point)) }));
+    }
+    limits
+}

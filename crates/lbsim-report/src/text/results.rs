@@ -1,0 +1,102 @@
+//! The screen of `lbsim run` and `lbsim sweep`.
+//!
+//! It has no wall-clock times, so identical runs print identical output.
+
+use std::fmt::Write;
+
+use super::experiments;
+use crate::analysis::notes::Level;
+use crate::analysis::report::Report;
+use crate::describe::tables::{self, Captioned, LOWER_BOUND_LEGEND};
+use crate::describe::{assertions, heading, notes, periods, scenario, trace};
+use crate::format::facts::Facts;
+use crate::format::table::Table;
+use crate::format::{footnotes, max_width, style, wrap};
+
+/// The width of the longest label below the tables, with the gap after it.
+const LABEL_WIDTH: usize = "Expected  ".len();
+
+/// Formats what was simulated, the tables, the notes and the experiments. `wrote` says which files were
+/// written. With `is_verbose`, it also has the full setup and more metrics.
+pub fn screen(report: &Report, is_verbose: bool, wrote: &[String]) -> String {
+    let mut text = wrap(&heading::lines(report).join("\n"));
+    if is_verbose {
+        let mut setup = Facts::new();
+        if report.is_one_scenario() {
+            setup = scenario::summary(&report.rows[0].study);
+        }
+        setup = setup.append(trace::layouts(&report.inputs));
+        if !setup.is_empty() {
+            let _ = write!(text, "\n{setup}");
+        }
+        let legend = style::dim(wrap(LOWER_BOUND_LEGEND));
+        let _ = write!(text, "\n{}{legend}", tables::policies(report));
+    }
+    let results = tables::results(report, is_verbose, max_width());
+    for Captioned {
+        title,
+        table,
+        footnotes: legend,
+    } in periods::table(report).into_iter().chain(results)
+    {
+        let title = title.as_deref().map(wrap).unwrap_or_default();
+        let _ = write!(text, "\n{title}{table}{}", footnotes(&legend).trim_start());
+    }
+    if is_verbose && let Some(table) = tables::all_metrics(report) {
+        let _ = write!(text, "\n{table}");
+    }
+    let suggests_why = report.has_problem && report.explanation.is_none();
+    let facts = notes::findings(report)
+        .rows("Assumed", format_assumptions(report))
+        .rows(
+            "Expected",
+            report.assertions.iter().map(assertions::describe),
+        )
+        .rows("Wrote", wrote)
+        .rows("Next", notes::describe_level(report, Level::Next))
+        .rows(
+            "Next",
+            suggests_why.then_some("Add --why to measure what would help."),
+        );
+    if !facts.is_empty() {
+        let _ = write!(text, "\n{facts}");
+    }
+    if let Some(explanation) = &report.explanation {
+        let _ = write!(
+            text,
+            "\n{}",
+            experiments::render(explanation, report, is_verbose)
+        );
+    }
+    text
+}
+
+/// Formats what a report without runs says about the settings.
+pub fn settings(report: &Report) -> Facts {
+    trace::layouts(&report.inputs)
+        .append(notes::findings(report))
+        .rows("Assumed", format_assumptions(report))
+}
+
+/// Lays out the defaults beside their counts. They get half of the room, and more lines if they need them.
+fn format_assumptions(report: &Report) -> Vec<String> {
+    let keys_width = max_width().saturating_sub(LABEL_WIDTH) / 2;
+    let mut table = Table::new(["", ""]).indent(LABEL_WIDTH);
+    for (settings, events) in notes::assumptions(report) {
+        let mut lines: Vec<String> = Vec::new();
+        for setting in settings {
+            match lines.last_mut() {
+                Some(line) if line.len() + setting.len() < keys_width => {
+                    line.extend([" ", &setting])
+                }
+                _ => lines.push(setting),
+            }
+        }
+        table.push([lines.join("\n"), events]);
+    }
+    let text = table.to_string();
+    let lines = text
+        .lines()
+        .map(|line| line.get(LABEL_WIDTH..).unwrap_or_default());
+    lines.map(str::to_owned).collect()
+}

@@ -1,0 +1,87 @@
+//! Tests what the screen and the files of a command say, with the cases in `screens.toml`.
+
+use std::collections::BTreeMap;
+
+use rayon::prelude::*;
+use regex::Regex;
+use serde::Deserialize;
+
+use crate::sandbox::Sandbox;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Cases {
+    files: BTreeMap<String, String>,
+    case: BTreeMap<String, Case>,
+}
+
+/// `screens.toml` describes the fields.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Case {
+    command: String,
+    shows: Vec<String>,
+    hides: Vec<String>,
+    max_lines: Option<usize>,
+    points: BTreeMap<String, Vec<String>>,
+    files: BTreeMap<String, Vec<String>>,
+}
+
+fn matches(text: &str, pattern: &str) -> bool {
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    Regex::new(pattern).expect(pattern).is_match(&words)
+}
+
+/// Returns what is wrong with the output of a case, or `None` if nothing is.
+fn check(case: &Case, sandbox: &Sandbox) -> Option<String> {
+    let (_, stdout, stderr) = sandbox.lbsim(&case.command);
+    let screen = stdout + &stderr;
+    let mut problems = Vec::new();
+    let missing = case.shows.iter().filter(|it| !matches(&screen, it));
+    problems.extend(missing.map(|it| format!("the screen lacks /{it}/")));
+    let present = case.hides.iter().filter(|it| matches(&screen, it));
+    problems.extend(present.map(|it| format!("the screen has /{it}/")));
+    if case
+        .max_lines
+        .is_some_and(|max| screen.lines().count() > max)
+    {
+        problems.push("the screen is too long".to_owned());
+    }
+    for (column, patterns) in &case.points {
+        let cells: Vec<_> = sandbox
+            .table("out/points.csv")
+            .iter()
+            .map(|row| row[column].clone())
+            .collect();
+        let is_match = |(cell, pattern): (&String, _)| matches(cell, &format!("^({pattern})$"));
+        if cells.len() != patterns.len() || !cells.iter().zip(patterns).all(is_match) {
+            problems.push(format!("{column} is {cells:?}"));
+        }
+    }
+    for (name, patterns) in &case.files {
+        let text = sandbox.read(&format!("out/{name}"));
+        let missing = patterns.iter().filter(|it| !matches(&text, it));
+        problems.extend(missing.map(|it| format!("{name} lacks /{it}/")));
+    }
+    (!problems.is_empty()).then(|| format!("{}\n{screen}", problems.join("\n")))
+}
+
+#[test]
+fn screens_and_files_say_what_decides() {
+    let Cases { files, case } =
+        toml::from_str(include_str!("../screens.toml")).expect("valid cases");
+    let files: Vec<_> = files
+        .iter()
+        .map(|(name, text)| (&**name, &**text))
+        .collect();
+    let wanted = std::env::var("LBSIM_CASE").unwrap_or_default();
+    let cases = case.par_iter().filter(|(name, _)| name.contains(&wanted));
+    let describe = |(name, case)| {
+        Some(format!(
+            "{name}: {}",
+            check(case, &Sandbox::with_files(&files))?
+        ))
+    };
+    let failures: Vec<String> = cases.filter_map(describe).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}

@@ -1,0 +1,66 @@
+//! Declares that the default of a key is an assumption about the user's system.
+//!
+//! Such a default can decide a result only if the events on which it acts have occurred. Results then
+//! name it, and `--why` tries another value.
+
+use serde::Serialize;
+
+/// The events of a run on which a setting acts, in the order in which results list them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Counter {
+    /// Requests that a load balancer rejected for lack of an eligible server.
+    NoServer,
+    /// Requests that a load balancer rejected at one of its own limits.
+    OverLimit,
+    /// Attempts that met a full server.
+    FullServer,
+    /// Requests that timed out.
+    TimedOut,
+    /// Attempts that timed out.
+    AttemptTimedOut,
+    /// Requests that had not ended with the run.
+    Unfinished,
+    /// Attempts that went to a server that was down or cut off.
+    DownServer,
+    /// Requests that were lost in a crash.
+    Lost,
+    /// Requests that got an error response.
+    ErrorResponse,
+    /// Times that a healthy server was marked as down.
+    FalseFailure,
+    /// Times that a live load balancer was suspected.
+    FalseSuspicion,
+    /// Ejections by outlier detection.
+    Ejection,
+    /// Times that a load balancer entered panic mode.
+    Panic,
+    /// Retries.
+    Retry,
+    /// Retries that a budget denied.
+    RetryDenied,
+    /// Requests that waited at a load balancer.
+    Queued,
+    /// Connections that clients opened.
+    Connection,
+    /// Health checks per second.
+    HealthCheck,
+    /// Gossip messages per second.
+    Gossip,
+    /// Picks in a fleet with zones.
+    ZonePick,
+    /// Picks by a policy that reads heartbeats.
+    HeartbeatPick,
+}
+
+/// Another plausible value of a key.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Alternative {
+    /// This value, as `--set` takes it.
+    To(&'static str),
+    /// This multiple of a time or a count.
+    Times(f64),
+}
+
+/// The events on which a key acts, each with the value to try if they occur. The main ones come first.
+pub type ActsOn = &'static [(Counter, Alternative)];
