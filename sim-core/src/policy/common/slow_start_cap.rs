@@ -6,6 +6,9 @@
 //! *credit*, and an attempt to it costs one. If the policy selects a server without a credit, the
 //! server is *held*: it is unavailable to the policy until it has earned one.
 //!
+//! Attempts that follow a session or a connection neither earn nor cost credits, so the cap applies
+//! to the new sessions and connections.
+//!
 //! If the policy finds no other server, it gets the held ones back, so slow start rejects nothing.
 //! With priority levels or zones, each set of servers has a cap of its own.
 //!
@@ -37,8 +40,10 @@ pub(crate) struct SlowStartCap {
     is_held: Vec<bool>,
     /// The held servers, each with the value of `attempts` at which it has a credit again.
     releases: BinaryHeap<Reverse<(u64, u32)>>,
-    /// Number of attempts that the node has sent to any of these servers.
+    /// Number of attempts that the node has sent after a selection.
     attempts: u64,
+    /// The latest selection, until the node sends an attempt.
+    selected: Option<ServerId>,
     update_interval_ns: Nanos,
     next_update_ns: Nanos,
 }
@@ -79,6 +84,7 @@ impl SlowStartCap {
             is_held: vec![false; context.servers as usize],
             releases: BinaryHeap::new(),
             attempts: 0,
+            selected: None,
             update_interval_ns: window_ns / UPDATES_PER_WINDOW,
             next_update_ns: 0,
         }
@@ -169,7 +175,8 @@ impl Policy for SlowStartCap {
                 .choose(&candidates.without(&self.is_held), stream)
             {
                 if !self.hold(candidates, server.0, stream) {
-                    return Some(server);
+                    self.selected = Some(server);
+                    return self.selected;
                 }
             }
             if self.releases.is_empty() {
@@ -179,15 +186,18 @@ impl Policy for SlowStartCap {
             self.accounts.clear();
         }
         self.release(candidates, u64::MAX);
-        self.policy.choose(candidates, stream)
+        self.selected = self.policy.choose(candidates, stream);
+        self.selected
     }
 
     fn on_send(&mut self, server: ServerId, state: &ServerState, at_ns: Nanos) {
-        self.attempts += 1;
-        if let Some(account) = self.accounts.get_mut(&server.0) {
-            account.earn(self.attempts);
-            // An attempt that had no other server, or that a session sent there, leaves no debt.
-            account.balance = (account.balance - 1.0).max(account.floor);
+        if self.selected.take() == Some(server) {
+            self.attempts += 1;
+            if let Some(account) = self.accounts.get_mut(&server.0) {
+                account.earn(self.attempts);
+                // An attempt that had no other server leaves no debt.
+                account.balance = (account.balance - 1.0).max(account.floor);
+            }
         }
         self.policy.on_send(server, state, at_ns);
     }
