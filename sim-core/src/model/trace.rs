@@ -13,7 +13,8 @@ settings! {
         /// Field with the time of a request. In a text log, fields without a name are numbered from the
         /// timestamp in brackets, which is 0.
         "time" => time: Option<String> = None, optional(FieldName), "from the file";
-        /// Unit of `time`. Dates, Unix times and names such as `t_ms` need none.
+        /// Unit of `time`. Dates, Unix times and names such as `t_ms` need none. Other times with decimals
+        /// count as seconds, with a warning.
         "time_unit" => time_unit_ns: Option<Nanos> = None, optional(UNIT), "from the file";
         /// Whether `time` is the start or the end of a request.
         "stamp" => stamp: Option<Stamp> = None, optional(OneOf), "from the file";

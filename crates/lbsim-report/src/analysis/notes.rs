@@ -157,6 +157,8 @@ pub enum NoteKind {
     UnequalLoad,
     /// All values of the axis `key` give the same results.
     AxisWithoutEffect { key: String },
+    /// The times in the `field` of the trace `file` have decimals and no unit, and are read as seconds.
+    TimeUnitAssumed { file: String, field: String },
     /// Lines were skipped in the trace at this index of [`Report::traces`].
     SkippedLines { trace: usize },
 }
@@ -228,12 +230,24 @@ pub(super) fn find(results: &Results, report: &Report) -> Vec<Note> {
         }
     }
     let points: Vec<usize> = (0..report.rows.len()).collect();
-    let overall = check_all_points(&results.points, report).into_iter();
+    let overall = check_time_units(results)
+        .into_iter()
+        .chain(check_all_points(&results.points, report));
     notes.extend(overall.map(|kind| Note {
         kind,
         points: points.clone(),
     }));
     notes
+}
+
+/// Finds the traces whose times are assumed to be seconds. It needs no runs.
+fn check_time_units(results: &Results) -> Vec<NoteKind> {
+    let summaries = results.inputs.trace_summaries.values();
+    let assumed = summaries.filter(|summary| summary.layout.is_time_unit_assumed);
+    unique(assumed.map(|summary| NoteKind::TimeUnitAssumed {
+        file: summary.file.clone(),
+        field: summary.layout.time.name.clone(),
+    }))
 }
 
 /// Returns the kinds whose condition holds.

@@ -199,6 +199,10 @@ pub fn message(report: &Report, kind: &NoteKind) -> String {
                 "The run ends with the trace."
             }
         ),
+        Kind::TimeUnitAssumed { file, field } => format!(
+            "The times in the field `{field}` of {file} have no unit, and are read as seconds. To state the \
+             unit, add `--set workload.arrivals.trace.time_unit=UNIT` with ns, us, ms or s."
+        ),
         Kind::TraceEndsEarly {
             trace_end_ns,
             duration_ns,

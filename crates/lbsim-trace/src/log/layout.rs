@@ -14,6 +14,8 @@ pub struct Layout {
     pub format: String,
     /// The time of a request.
     pub time: UsedField,
+    /// Whether the times count as seconds only because they have decimals.
+    pub is_time_unit_assumed: bool,
     /// Whether the time is the end of the request. If not, it is the start.
     pub is_time_end: bool,
     /// The resolution of the times, if requests are spread randomly within it.
@@ -68,6 +70,7 @@ impl LogFormat {
         Layout {
             format: self.name.to_owned(),
             time: used(self.field(Part::Time).expect("every format has one")),
+            is_time_unit_assumed: self.is_time_unit_assumed,
             is_time_end: self.stamp == Stamp::End,
             spread_ns: self.is_spread().then_some(self.resolution_ns),
             service_time,

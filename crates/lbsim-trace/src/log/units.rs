@@ -12,6 +12,8 @@ use crate::times::{is_date, unix_time_unit};
 pub enum Unit {
     /// The values are numbers in a unit of this length.
     Of(Nanos),
+    /// The values are times with decimals, which count as seconds.
+    AssumedSeconds,
     /// The values are dates, or end in a unit.
     InValues,
     /// The user must state it.
@@ -23,6 +25,7 @@ impl Unit {
     pub const fn length_ns(self) -> Option<Nanos> {
         match self {
             Self::Of(ns) => Some(ns),
+            Self::AssumedSeconds => Some(SECOND),
             Self::InValues | Self::Unknown => None,
         }
     }
@@ -30,6 +33,7 @@ impl Unit {
 
 /// Returns the unit of timestamps. Only dates ignore a `stated_ns`.
 pub fn of_time(Column { name, values }: &Column, stated_ns: Option<Nanos>) -> Unit {
+    let has_fraction = |value: &String| value.parse().is_ok_and(|number: f64| number.fract() > 0.0);
     if holds_for_most(values, is_date) {
         Unit::InValues
     } else if let Some(ns) = stated_ns
@@ -37,6 +41,8 @@ pub fn of_time(Column { name, values }: &Column, stated_ns: Option<Nanos>) -> Un
         .or(of_unix_times(values))
     {
         Unit::Of(ns)
+    } else if values.iter().any(has_fraction) {
+        Unit::AssumedSeconds
     } else if values.is_empty() {
         // The lack of requests is the better error.
         Unit::InValues
