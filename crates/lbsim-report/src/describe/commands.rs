@@ -6,7 +6,7 @@ use lbsim_runner::sweep::fleets::{Candidate, Entry};
 use lbsim_runner::sweep::values::parse_value;
 use sim_core::settings::overrides::UNSET;
 
-use crate::analysis::experiments::{Change, Experiment, Group};
+use crate::analysis::experiments::{Experiment, Group, Intervention};
 use crate::format::{number, shell_quote};
 
 /// Describes an experiment in a few words that include its key.
@@ -16,16 +16,18 @@ pub fn describe(
     }: &Experiment,
 ) -> String {
     let words = match change {
-        Change::Unset(_) if *group == Group::Conditions => return format!("without `{key}`"),
-        Change::Unset(Some(UNSET)) => return format!("without `{key}`"),
-        Change::Unset(Some(value)) | Change::Policy(value) if !value.contains(' ') => {
+        Intervention::Unset(_) if *group == Group::Conditions => return format!("without `{key}`"),
+        Intervention::Unset(Some(UNSET)) => return format!("without `{key}`"),
+        Intervention::Unset(Some(value)) | Intervention::Policy(value) if !value.contains(' ') => {
             return format!("`{key}={value}`");
         }
-        Change::Unset(_) | Change::Policy(_) => {
+        Intervention::Unset(_) | Intervention::Policy(_) => {
             return format!("the default of `{key}`");
         }
-        Change::Set(value) => return format!("`{}`", argument(&(key.clone(), value.clone()))),
-        Change::WithoutFault {
+        Intervention::Set(value) => {
+            return format!("`{}`", argument(&(key.clone(), value.clone())));
+        }
+        Intervention::WithoutFault {
             kind,
             at_ns,
             moves_others,
@@ -37,11 +39,11 @@ pub fn describe(
             };
             &format!("without {kind} at {}{note}", number::duration(*at_ns))
         }
-        Change::FreshView => "the true server state",
-        Change::ConstantRate => "traffic at its base rate",
-        Change::UniformKeys => "no hot keys",
-        Change::EqualServers => "equal servers, same capacity",
-        Change::TwiceTheWorkers => "twice the workers",
+        Intervention::FreshView => "the true server state",
+        Intervention::ConstantRate => "traffic at its base rate",
+        Intervention::UniformKeys => "no hot keys",
+        Intervention::EqualServers => "equal servers, same capacity",
+        Intervention::TwiceTheWorkers => "twice the workers",
     };
     format!("{words} (`{key}`)")
 }

@@ -17,7 +17,8 @@ const VARIANTS: [&str; 8] = [
     "policy = 'adaptive'\ndesign = 'subsets'\nsubset.rendezvous.size = 6",
     "design = 'registry'\nfaults = [{ at = '300ms', for = '200ms', crash.servers = '1..2' }]",
     "health_checks.interval = '50ms'\noutlier_detection = {}\nworkload.retries.max = 1",
-    "policy = 'prequal'\nservers.0.liveness = { interval = '100ms', timeout = '50ms' }",
+    "policy = 'prequal'\nservers.0.liveness = { interval = '100ms', timeout = '50ms', fall = 1, restart = '100ms' }\n\
+     faults = [{ at = '300ms', for = '300ms', pause.servers = '1..2' }]",
     "faults = [{ at = '300ms', for = '100ms', pause.servers = '1..2' }]",
     "faults = [{ at = '300ms', node_crash.nodes = '0..1' }]",
 ];
