@@ -41,7 +41,7 @@ pub(super) fn add_systems(
     schedules: &mut TickSchedules,
     phase: Phase,
     interval_ns: Option<Nanos>,
-    systems: ScheduleConfigs<ScheduleSystem>,
+    mut systems: ScheduleConfigs<ScheduleSystem>,
 ) {
     let clock = world.resource::<Clock>();
     let quantum_ns = clock.quantum_ns();
@@ -72,22 +72,47 @@ pub(super) fn add_systems(
     };
 
     let call = Position::Call(earlier.len());
-    let mut position = call.after(phase).before(Position::End);
-    if let Some(next) = Phase::all().skip_while(|&other| other != phase).nth(1) {
-        position = position.before(next);
-    }
     if let Some(previous) = earlier.iter().rposition(|&(other, _)| other == phase) {
-        position = position.after(Position::Call(previous));
+        schedule.configure_sets(call.after(Position::Call(previous)));
     }
     if let Some(interval_ns) = interval_ns {
-        position = position.run_if(move |clock: Res<Clock>| {
+        // Bevy evaluates all conditions of a system, even if one is false. In a schedule of their
+        // own, the user's conditions keep their state between the intervals.
+        let mut inner = Schedule::default();
+        order_phases(&mut inner);
+        insert(world, &mut inner, phase, call, systems);
+        let run_inner = move |world: &mut World| inner.run(world);
+        systems = run_inner.run_if(move |clock: Res<Clock>| {
             clock.is_boundary && clock.now_ns() % interval_ns < quantum_ns
         });
     }
     // Bevy applies the `Commands` of a system before the next one in a chain.
-    let mut chain = (systems, check_layout).in_set(call);
-    chain_recursively(&mut chain);
-    schedule.configure_sets(position).add_systems(chain);
+    insert(
+        world,
+        schedule,
+        phase,
+        call,
+        (systems, check_layout).into_configs(),
+    );
+    let mut added = world.resource_mut::<AddedSystems>();
+    added.0.push((phase, interval_ns));
+}
+
+/// Puts `systems` in the set `call`, between `phase` and the next one. Panics if they contradict that.
+#[track_caller]
+fn insert(
+    world: &mut World,
+    schedule: &mut Schedule,
+    phase: Phase,
+    call: Position,
+    mut systems: ScheduleConfigs<ScheduleSystem>,
+) {
+    schedule.configure_sets(call.after(phase).before(Position::End));
+    if let Some(next) = Phase::all().skip_while(|&other| other != phase).nth(1) {
+        schedule.configure_sets(call.before(next));
+    }
+    chain_recursively(&mut systems);
+    schedule.add_systems(systems.in_set(call));
     if let Err(error) = schedule.initialize(world) {
         panic!(
             "cannot order the systems added at {}. They run right after `Phase::{phase:?}`, in the \
@@ -97,8 +122,6 @@ pub(super) fn add_systems(
             error.to_string(schedule.graph(), world)
         );
     }
-    let mut added = world.resource_mut::<AddedSystems>();
-    added.0.push((phase, interval_ns));
 }
 
 /// Makes the systems run in the order in which they are written, also those of nested tuples.
@@ -112,13 +135,17 @@ fn chain_recursively(systems: &mut ScheduleConfigs<ScheduleSystem>) {
     }
 }
 
-/// Adds what a schedule needs once it has added systems.
-fn prepare(schedule: &mut Schedule) {
-    // With the phases of the other schedule too, Bevy refuses a wrong order instead of ignoring it.
+/// Orders the phases of both schedules, so that Bevy refuses a wrong order instead of ignoring it.
+fn order_phases(schedule: &mut Schedule) {
     for (phase, next) in Phase::all().zip(Phase::all().skip(1)) {
         schedule.configure_sets((phase, next).chain());
     }
     schedule.configure_sets(Position::End.after(Phase::Selection));
+}
+
+/// Adds what a schedule needs once it has added systems.
+fn prepare(schedule: &mut Schedule) {
+    order_phases(schedule);
     schedule.add_systems((
         mark_changed.before(Phase::ServerFaults),
         request_control_step.in_set(Position::End),
@@ -222,7 +249,8 @@ pub(super) fn check_layout(world: &World) {
         );
         panic!(
             "a component was inserted on or removed from only some {name}s, or not in the order of \
-             their IDs. Declare it with `#[component(storage = \"SparseSet\")]`, which allows both."
+             their IDs. Declare it with `#[component(storage = \"SparseSet\")]`, which allows both. \
+             Bevy's `Name` and `Children` have other storage: refer to a node by its `NodeId` instead."
         );
     }
 }

@@ -111,6 +111,25 @@ fn a_system_can_follow_any_phase_and_sees_the_same_in_every_request_loop() {
 }
 
 #[test]
+fn every_phase_takes_a_system_whatever_else_the_scenario_needs() {
+    for changes in VARIANTS {
+        let mut simulation = build(changes);
+        for phase in Phase::all() {
+            simulation.add_systems(phase, log_state);
+        }
+    }
+}
+
+#[test]
+fn a_condition_is_evaluated_only_at_the_interval() {
+    let is_late = |clock: Res<Clock>| clock.now_ns() >= 250 * MILLISECOND;
+    let mut simulation = build(VARIANTS[0]);
+    let system = log_time.run_if(is_late.and_then(run_once));
+    simulation.add_systems_every(100 * MILLISECOND, Phase::Health, system);
+    assert_eq!(run(simulation).0, [300 * MILLISECOND]);
+}
+
+#[test]
 fn an_interval_holds_in_an_idle_fleet_and_does_not_drift() {
     let idle = "workload.arrivals.poisson.rate = '1/s'\nengine.quantum = '1ms'\ndesign = 'gossip'";
     for phase in [Phase::Health, Phase::Selection] {
