@@ -167,7 +167,7 @@ fn a_policy_without_slow_start_is_reported() {
     let sandbox = sandbox();
     for (policy, has_warning) in [("pick_first", true), ("lowest_latency", false)] {
         let text = sandbox.stdout(&format!(
-            "run small.toml --policy {policy} --set discovery.slow_start.window=1s"
+            "run small.toml --policy {policy} --set discovery.slow_start.window=1s --set expect={{}}"
         ));
         let warning = "`discovery.slow_start.window` has no effect";
         assert_eq!(text.contains(warning), has_warning, "{text}");

@@ -51,6 +51,15 @@ pub struct AssumedKey {
     pub values: Vec<String>,
 }
 
+/// A key that the user has not stated, and that differs between the points which read it.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct Difference {
+    /// Its path.
+    pub key: String,
+    /// Each of its values, with the points that have it.
+    pub values: Vec<(String, Vec<usize>)>,
+}
+
 /// Returns the mean number of these events in a run of `point`, or their rate if they never stop.
 pub(super) fn count(counter: Counter, point: &Point) -> f64 {
     let mean = |id: MetricId| point.mean(id).unwrap_or(0.0);
@@ -161,6 +170,26 @@ pub(super) fn find(points: &[Point]) -> Vec<Assumption> {
     }
     assumptions.sort_by_key(|it| it.counter.is_none());
     assumptions
+}
+
+/// Lists the differences in the order of their keys, whether or not their events have occurred.
+pub(super) fn find_differences(points: &[Point]) -> Vec<Difference> {
+    let mut by_key: BTreeMap<&str, Vec<(String, Vec<usize>)>> = BTreeMap::new();
+    for (index, point) in points.iter().enumerate() {
+        for setting in point.effects.settings.iter().filter(|it| !it.is_stated) {
+            let values = by_key.entry(&setting.key).or_default();
+            match values.iter_mut().find(|(value, _)| *value == setting.value) {
+                Some((_, holding)) => holding.push(index),
+                None => values.push((setting.value.clone(), vec![index])),
+            }
+        }
+    }
+    by_key.retain(|_, values| values.len() > 1);
+    let difference = |(key, values): (&str, _)| Difference {
+        key: key.to_owned(),
+        values,
+    };
+    by_key.into_iter().map(difference).collect()
 }
 
 /// Adds a key to those of one counter, each of which has its declared `path`. The same default of several

@@ -12,7 +12,7 @@ use lbsim_runner::sweep::effects::TraceMismatch;
 use serde::Serialize;
 use sim_core::config::{
     EjectionCap, Fault, FaultKind, OnNoServer, OutlierAction, PolicyConfig, Scenario, ServerGroup,
-    WhenFull,
+    SubsetConfig, WhenFull,
 };
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::settings::Value;
@@ -283,7 +283,7 @@ fn check_stated_keys(point: &Point, changes: &Changes) -> Vec<NoteKind> {
             servers,
         });
     }
-    if let Some(size) = scenario.subset.map(|subset| subset.size())
+    if let Some(size) = scenario.subset.map(SubsetConfig::size)
         && (changes.affects("subset") || changes.affects("design"))
         && size >= servers
     {
@@ -461,7 +461,7 @@ fn check_runs(point: &Point, row: &Row, shown: &[&Metric]) -> Vec<NoteKind> {
     let is_decided = !study.slo.is_empty() && row.slo.verdict == SloVerdict::Missed;
     match row.suggested_duration_ns {
         Some(_) if study.offered_per_s() >= Some(study.capacity_per_s()) => {
-            kinds.push(NoteKind::AtCapacity)
+            kinds.push(NoteKind::AtCapacity);
         }
         // The scenario may state a warm-up, which would not grow with the duration.
         Some(duration_ns) if !is_decided => kinds.push(NoteKind::TooShort {
@@ -523,7 +523,7 @@ fn check_slo(point: &Point, index: usize, report: &Report) -> Vec<NoteKind> {
     }
     let is_missed_before = point.misses_slo_before_fault();
     let settles = point.incident().is_some_and(|it| it.whole_run.is_none());
-    let may_recover = row.is_unrecovered() && settles && !is_missed_before;
+    let may_recover = row.is_unrecovered() && settles && !is_missed_before && point.is_steady();
     let longer_ns = study.duration_ns.saturating_mul(LONGER_RUN_FACTOR);
     let duration_ns = longer_ns.max(study.default_duration_ns(point.policy_index));
     let needs_more_runs =

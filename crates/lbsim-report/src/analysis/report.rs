@@ -20,7 +20,7 @@ use sim_core::model::incident::IncidentResult;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::assertions::Assertion;
-use super::assumptions::{self, Assumption};
+use super::assumptions::{self, Assumption, Difference};
 use super::comparison::{Capacity, Grid, exceeds_error_limit, find_best_points};
 pub use super::comparison::{Cell, Timeout};
 use super::events::{self, Period, PeriodSummary};
@@ -57,6 +57,8 @@ pub struct Report {
     pub notes: Vec<Note>,
     /// The defaults that may have decided the results.
     pub assumptions: Vec<Assumption>,
+    /// The defaults in which the points differ.
+    pub differences: Vec<Difference>,
     /// The lines of each trace that could not be read.
     pub traces: Vec<SkippedLines>,
     /// Whether some point has errors, misses a stated SLO or has no steady state.
@@ -187,12 +189,13 @@ impl Row {
 
     /// Returns the limits of the SLO that are missed.
     pub fn missed_limits(&self) -> impl Iterator<Item = &Limit> {
-        let missed = self
-            .slo
-            .checks
-            .iter()
-            .filter(|(_, verdict)| *verdict == SloVerdict::Missed);
-        missed.map(|(limit, _)| limit)
+        self.limits_with(SloVerdict::Missed)
+    }
+
+    /// Returns the limits of the SLO that have this verdict.
+    pub fn limits_with(&self, verdict: SloVerdict) -> impl Iterator<Item = &Limit> {
+        let checks = self.slo.checks.iter();
+        checks.filter_map(move |(limit, own)| (*own == verdict).then_some(limit))
     }
 
     /// Returns the policy with its parameters.
@@ -242,6 +245,7 @@ impl Report {
             },
             notes: Vec::new(),
             assumptions: assumptions::find(points),
+            differences: assumptions::find_differences(points),
             has_problem: points.iter().any(has_visible_problem),
             assertions: Vec::new(),
             explanation: None,

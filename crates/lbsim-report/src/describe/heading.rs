@@ -14,6 +14,7 @@ use crate::format::number::{self, format_rounded_duration, percentage};
 
 /// More designs than these are counted, and not named.
 const MAX_NAMED_DESIGNS: usize = 2;
+const NO_HEARTBEATS: &str = "no heartbeats";
 
 /// Describes the load balancers and the load, the servers, a peak of the load, and the faults. A value that
 /// differs between the points is a range.
@@ -60,10 +61,13 @@ fn describe_balancers(rows: &[Row]) -> String {
         match scenario.effective_design() {
             Some(design) => design.word(),
             None if scenario.heartbeat.is_on => "custom design",
-            None => "no heartbeats",
+            None => NO_HEARTBEATS,
         }
     };
-    let designs = match unique(rows.iter().map(design)) {
+    let mut designs = unique(rows.iter().map(design));
+    // Its "no" would seem to apply to the designs after it.
+    designs.sort_by_key(|design| *design == NO_HEARTBEATS);
+    let designs = match designs {
         all if all.len() > MAX_NAMED_DESIGNS => format!("{} designs", all.len()),
         all => all.join(" or "),
     };

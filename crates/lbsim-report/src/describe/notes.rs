@@ -334,6 +334,20 @@ pub fn assumptions(report: &Report) -> Vec<(Vec<String>, String)> {
     with_defaults.map(describe).collect()
 }
 
+/// Describes each default that differs between the points: `` `key`: 1 (envoy), 3 (haproxy) ``.
+pub fn differences(report: &Report) -> impl Iterator<Item = String> {
+    report.differences.iter().map(|difference| {
+        let place = |(value, points): &(String, Vec<usize>)| {
+            format!(
+                "{value} ({})",
+                join_truncated(&labels::points(report, points))
+            )
+        };
+        let values: Vec<String> = difference.values.iter().map(place).collect();
+        format!("`{}`: {}", difference.key, join_truncated(&values))
+    })
+}
+
 /// Counts the events of one run, and names the points that have them unless all do.
 fn describe_events(
     report: &Report,

@@ -105,7 +105,9 @@ impl Builder<'_> {
         let (selection, points) = (&report.metrics, report.order());
         let bound_ms =
             |metric| Some(report.lower_bounds_ms(metric)?[0]).filter(|_| report.is_one_scenario());
-        let has_bound = bound_ms(selection.shown[0]).is_some();
+        let mut listed = selection.shown.iter().chain(&selection.minor);
+        let has_bound =
+            selection.shown[0].id.is_latency() && listed.any(|metric| bound_ms(*metric).is_some());
         let mut columns = self.label_columns(report.grid.dimensions(), &points, has_bound);
         let label_count = columns.len();
         let cells: Vec<_> = points.iter().copied().map(Some).collect();
@@ -401,7 +403,11 @@ impl Builder<'_> {
             ),
             (estimate.half_width.is_some(), "", INTERVAL_LEGEND),
             (
-                is_downtime && style.has_spread && row.runs > 1,
+                is_downtime
+                    && style.has_spread
+                    && row
+                        .downtime
+                        .is_some_and(|it| it.min_s < it.max_s && !it.is_censored()),
                 "",
                 "downtime: median (range)",
             ),
@@ -423,7 +429,7 @@ impl Builder<'_> {
         for entry in entries {
             match lines.last_mut() {
                 Some(line) if style::width(line) + 3 + style::width(entry) <= self.width => {
-                    line.extend(["   ", entry])
+                    line.extend(["   ", entry]);
                 }
                 _ => lines.push(entry.to_owned()),
             }
@@ -437,6 +443,13 @@ impl Builder<'_> {
             lines.push("A latency with clearly more errors is never the best.".to_owned());
         }
         lines.extend(describe_slo(report));
+        let is_excused = |row: &Row| row.downtime.is_some() && !row.study.slo.is_empty();
+        if report.rows.iter().any(is_excused) {
+            lines.push(
+                "During the downtime, the error rate and the latency may exceed their limits."
+                    .to_owned(),
+            );
+        }
         lines.extend(labels::footnotes(report));
         lines
     }
@@ -511,11 +524,11 @@ fn name_limits<'l>(limits: impl Iterator<Item = &'l slo::Limit>) -> String {
     }
 }
 
-/// Formats the verdict on the SLO in its color, with the limits that are missed: `missed (p99)`.
+/// Formats the verdict on the SLO in its color, with the limits that cause it: `missed (p99)`.
 fn format_verdict(row: &Row) -> String {
     match row.slo.verdict {
         SloVerdict::Met => style::pass(SloVerdict::Met),
-        verdict => style::warn(verdict) + &name_limits(row.missed_limits()),
+        verdict => style::warn(verdict) + &name_limits(row.limits_with(verdict)),
     }
 }
 

@@ -48,6 +48,7 @@ pub fn screen(report: &Report, is_verbose: bool, wrote: &[String]) -> String {
     let suggests_why = report.has_problem && report.explanation.is_none();
     let facts = notes::findings(report)
         .rows("Assumed", format_assumptions(report))
+        .rows("Differs", notes::differences(report).filter(|_| is_verbose))
         .rows(
             "Expected",
             report.assertions.iter().map(assertions::describe),
@@ -87,7 +88,7 @@ fn format_assumptions(report: &Report) -> Vec<String> {
         for setting in settings {
             match lines.last_mut() {
                 Some(line) if line.len() + setting.len() < keys_width => {
-                    line.extend([" ", &setting])
+                    line.extend([" ", &setting]);
                 }
                 _ => lines.push(setting),
             }

@@ -464,15 +464,14 @@ fn reports_draw_their_charts() {
         );
         assert_eq!(page.console, [""; 0]);
     };
-    // Zipped keys count as one axis. One figure has both metrics and both heartbeat intervals, and no
-    // text extends beyond it.
+    // Zipped keys count as one axis. The first figure has both metrics and both heartbeat intervals, and
+    // the second has the distributions. No text extends beyond them.
     let figures = "const box = element => element.getBoundingClientRect();
         const isCut = text => box(text).left < box(text.ownerSVGElement).left || box(text).right > box(text.ownerSVGElement).right;
         const labels = all('section > .chart text');
         const isShown = word => labels.some(label => label.textContent.includes(word));
         return [count('.chart svg'), labels.filter(isCut).length, ['mean', 'utilization', '10ms', '20ms'].filter(isShown).length];";
-    open("sweep sweep.toml", figures, json!([1, 0, 4]));
-    let run = "return [count('td.shape polygon'), count('.time rect'), texts('.time div text').slice(0, 2)]";
-    let policies = ["two_choices", "round_robin"];
-    open("run twelve.toml", run, json!([2, 2 * 51, policies]));
+    open("sweep sweep.toml", figures, json!([2, 0, 4]));
+    let run = "return [count('.chart svg'), count('.stage'), texts('.chart text').includes('latency distribution')]";
+    open("run twelve.toml", run, json!([2, 1, true]));
 }
