@@ -30,6 +30,7 @@ pub(crate) struct Dial {
 }
 
 /// What becomes of a [`Dial`]. All times count from the first SYN.
+#[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Connect {
     /// How much later than usual the attempt is sent. It is 0 if no SYN gets through, so that the

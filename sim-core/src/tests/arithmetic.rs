@@ -95,7 +95,12 @@ fn cells(name: &'static str, check: &'static Check) -> Vec<Cell> {
     }
     let policies = check.policies.as_ref().map_or_else(
         || vec!["round_robin"],
-        |list| Vec::from_iter(list.items(&CHECKS.policies).iter().map(String::as_str)),
+        |list| {
+            list.items(&CHECKS.policies)
+                .iter()
+                .map(String::as_str)
+                .collect()
+        },
     );
     let with_policies = combinations.iter().flat_map(|variables| {
         policies.iter().map(|policy| Cell {

@@ -154,7 +154,6 @@ fn prepare(schedule: &mut Schedule) {
 
 /// Marks the public components as changed. The engine bypasses change detection, so a query with
 /// `Changed` would otherwise miss all its writes.
-#[expect(clippy::type_complexity, reason = "it lists the components")]
 fn mark_changed(
     mut nodes: Query<(&mut View, &mut PolicyState, &mut Traffic, &mut InFlight)>,
     mut peers: Query<(&mut GossipState, &mut PeerInbox, &mut PeerOutbox)>,
