@@ -283,7 +283,7 @@ function showMoment(animation, i) {
   const [first, end] = toIdRange($('#servers').value).split('..').map(Number);
   player.selection = end > first ? [first, end - 1] : [0, -1];
   const counts = animation.sides.map(
-    ({ name, frames }) => `${formatCount(sumOf(frames[i].open.subarray(first, end)))} (${name})`,
+    ({ policy, frames }) => `${formatCount(sumOf(frames[i].open.subarray(first, end)))} (${policy})`,
   );
   $('#there').textContent =
     end > first

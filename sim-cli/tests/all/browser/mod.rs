@@ -130,12 +130,12 @@ fn an_opened_file_can_be_changed_restored_and_linked() {
     page.run(
         r#"setEditorText(editorText() + '\n[policy.mine]\nlowest = "active"'); submitEditorText()"#,
     );
-    page.wait("animation.sides[1]?.name === 'mine' && animation.events[0]?.kind === 'restart'");
+    page.wait("animation.sides[1]?.policy === 'mine' && animation.events[0]?.kind === 'restart'");
     let link = copy_the_link(&mut page);
 
     // Undoing everything restores the opened file.
     page.run("undo()");
-    page.wait("animation.sides?.[1].name === 'two_choices' && !isRequesting");
+    page.wait("animation.sides?.[1].policy === 'two_choices' && !isRequesting");
     page.run("undo()");
     page.wait("animation.events?.length === 0");
     assert_eq!(page.run("current.toml"), SCENARIO);
@@ -145,7 +145,7 @@ fn an_opened_file_can_be_changed_restored_and_linked() {
     page.call("Page.navigate", json!({ "url": "about:blank" }));
     page.call("Page.navigate", json!({ "url": link }));
     page.wait("typeof animation === 'object' && animation.results");
-    let shown = "[animation.sides[1].name, animation.events[0].kind]";
+    let shown = "[animation.sides[1].policy, animation.events[0].kind]";
     assert_eq!(page.run(shown), json!(["mine", "restart"]));
     let overflows = "document.documentElement.scrollWidth > document.documentElement.clientWidth";
     assert_eq!(page.run(overflows), false);
