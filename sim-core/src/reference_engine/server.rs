@@ -80,7 +80,7 @@ pub(crate) struct Server<'a> {
     /// How the server crashed, or `None` if it is running.
     crash_mode: Option<CrashMode>,
     /// The attempts that a hang has swallowed.
-    unanswered: Vec<Attempt>,
+    without_response: Vec<Attempt>,
     lifecycle: Lifecycle,
     slots: u32,
     slowdown: Option<Slowdown>,
@@ -130,7 +130,7 @@ impl<'a> Server<'a> {
             arrived_total: 0,
             is_absent: id.0 >= params.initial_servers,
             crash_mode: None,
-            unanswered: Vec::new(),
+            without_response: Vec::new(),
             lifecycle: Lifecycle::Serving,
             slots: group.concurrency,
             slowdown: None,
@@ -173,7 +173,7 @@ impl<'a> Server<'a> {
         if self.crash_mode.is_some() || self.is_absent {
             self.result.arrived_dead += 1;
             match self.crash_mode {
-                Some(CrashMode::Hang) => self.unanswered.push(attempt),
+                Some(CrashMode::Hang) => self.without_response.push(attempt),
                 Some(CrashMode::Unreachable) => {}
                 Some(CrashMode::Exit) | None => events.respond(attempt, Status::Refused),
             }
@@ -452,7 +452,7 @@ impl<'a> Server<'a> {
                 self.cores.charged_ns = 0;
                 lost.extend(self.waiting.drain(..));
                 if silent {
-                    self.unanswered.extend(lost);
+                    self.without_response.extend(lost);
                 } else {
                     for attempt in lost {
                         events.respond(attempt, Status::Lost);
@@ -466,7 +466,7 @@ impl<'a> Server<'a> {
             }
         }
         if self.crash_mode.is_none_or(|mode| mode == CrashMode::Exit) {
-            for attempt in self.unanswered.drain(..) {
+            for attempt in self.without_response.drain(..) {
                 if !self.params.workload.attempts.has_timeout() {
                     events.respond(attempt, Status::Lost);
                 }
