@@ -40,7 +40,7 @@ fn every_command_knows_the_policy() {
         ),
         (
             "sweep base.toml --set policy=[\"random\",\"memory\"] --out both --json",
-            &["\"values\":[\"memory\"]"],
+            &["\"policy\":\"memory\""],
         ),
         // The same policy with different parameters gets separate runs.
         (
