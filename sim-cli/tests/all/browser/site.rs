@@ -80,7 +80,9 @@ fn the_website_gives_the_same_animations_and_results_as_lbsim_ui() {
         "{}",
         on_site[0]
     );
-    has(&on_site[1]["rows"][0]["p99"], "ms");
+    // The first row of the table is its heading.
+    has(&on_site[1]["rows"][0][1], "P99 (ms)");
+    assert!(on_site[1]["rows"][1][1].is_string(), "{}", on_site[1]);
     let _lbsim_ui = serve(&mut page, &[]);
     assert_eq!(on_site, responses(&mut page));
 
