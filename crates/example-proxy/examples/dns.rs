@@ -83,8 +83,8 @@ async fn the_servers_are_those_of_the_last_successful_lookup() {
 
     let [a, b, c] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
     let failure = Err(std::io::ErrorKind::TimedOut.into());
-    let mut answers = [Ok([a, b]), failure, Ok([b, c])].into_iter();
-    let lookup = move || std::future::ready(answers.next().expect("three lookups"));
+    let mut responses = [Ok([a, b]), failure, Ok([b, c])].into_iter();
+    let lookup = move || std::future::ready(responses.next().expect("three lookups"));
     let mut balance = Balance::new(follow(lookup));
     for (intervals, expected) in [(0.5, [a, b]), (1.0, [a, b]), (1.0, [b, c])] {
         sleep(LOOKUP_INTERVAL.mul_f32(intervals)).await;
