@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The control messages of all load balancers in some period.
+/// The control messages of one or all load balancers in some period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlTraffic {
     /// Heartbeats that load balancers or the registry received.
@@ -24,6 +24,18 @@ pub struct ControlTraffic {
 }
 
 impl ControlTraffic {
+    /// Adds the counts of `other`.
+    pub(crate) const fn add(&mut self, other: &Self) {
+        self.heartbeats += other.heartbeats;
+        self.load_signals += other.load_signals;
+        self.response_reports += other.response_reports;
+        self.checks += other.checks;
+        self.peer_messages += other.peer_messages;
+        self.peer_bytes += other.peer_bytes;
+        self.member_messages += other.member_messages;
+        self.member_bytes += other.member_bytes;
+    }
+
     /// Returns the increase since `earlier`, a previous value of the same counts.
     #[must_use]
     pub(crate) const fn since(&self, earlier: &Self) -> Self {
