@@ -9,6 +9,8 @@ import polars as pl
 DATA = Path(__file__).resolve().parent.parent / "data"
 # The benchmarks, and the file that identifies the results of each. Other results have a manifest.
 BENCHMARKS = {"fleets": "league.csv", "scalability": "scale.csv"}
+# These columns always hold counts. If a sweep varies the whole table of that name, `NAME_text` has the axis.
+SIZES = ("servers", "nodes")
 UNITS_MS = {"ns": 1e-6, "us": 1e-3, "ms": 1.0, "s": 1e3, "min": 6e4, "h": 3.6e6}
 
 
@@ -47,7 +49,7 @@ def read(path):
     An axis with both numbers and words becomes one column of text.
     """
     table = pl.read_csv(path, infer_schema_length=None)
-    mixed = [key for key in table.columns if f"{key}_text" in table.columns]
+    mixed = [key for key in table.columns if f"{key}_text" in table.columns and key not in SIZES]
     return table.with_columns(pl.coalesce(pl.col(key).cast(pl.String), f"{key}_text") for key in mixed)
 
 
@@ -82,7 +84,8 @@ def read_setup(directory):
     if (directory / "manifest.json").exists():
         manifest = json.loads((directory / "manifest.json").read_text(encoding="utf-8"))
         shown = manifest.get("shown_metrics") or manifest["metrics"] or ["latency_ms_p99"]
-        axes = [axis for axis in manifest["axes"] if axis in points.columns and axis != "policy"]
+        axes = [f"{axis}_text" if axis in SIZES else axis for axis in manifest["axes"]]
+        axes = [axis for axis in axes if axis in points.columns and axis != "policy"]
     errors = ["error_rate"] if "error_rate" in estimated and points["error_rate"].max() else []
     candidates = dict.fromkeys([*shown, *errors, "latency_ms_mean", *estimated])
     return [metric for metric in candidates if metric in estimated][:2], axes

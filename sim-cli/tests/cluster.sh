@@ -119,4 +119,4 @@ run_parallel() {
 [ "$(finished | cut -d, -f1 | uniq | wc -l)" = 48 ]
 [ -z "$(sort -u kept | comm -23 - <(finished))" ]
 lbsim sweep my-sweep.toml --out out/my-sweep --quiet
-diff -r --exclude=journal --exclude=manifest.json whole out/my-sweep
+diff -r --exclude=journal --exclude=cost.csv whole out/my-sweep

@@ -5,6 +5,7 @@
 //! a fraction therefore has a decimal point in every row.
 
 mod axes;
+pub mod cost;
 pub mod events;
 mod league;
 
@@ -40,6 +41,18 @@ pub const QUANTILES: &[f64] = &[
     0.001, 0.01, 0.02, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.35, 0.4, 0.45, 0.5, 0.55, 0.6, 0.65, 0.7,
     0.75, 0.8, 0.85, 0.9, 0.93, 0.95, 0.97, 0.98, 0.99, 0.993, 0.995, 0.997, 0.998, 0.999, 0.9995,
     0.9998, 0.9999,
+];
+
+/// The columns that have the size of the fleet, whatever the axes. `bench-harness` uses the same names.
+pub const SIZE_KEYS: [KeyColumn; 2] = [
+    KeyColumn {
+        name: "servers",
+        meaning: "Number of servers in all groups together, without those that a fault adds.",
+    },
+    KeyColumn {
+        name: "nodes",
+        meaning: "Number of load balancers in all zones together.",
+    },
 ];
 
 /// A CSV file with one row per part of a run. A part is a server, a load balancer or an interval.
@@ -107,6 +120,7 @@ pub(crate) type WriteFile = Box<dyn Fn(&Results, &mut dyn Write) -> io::Result<(
 pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     let mut files: Vec<(_, WriteFile)> = vec![
         ("runs.csv", Box::new(write_runs_csv)),
+        ("cost.csv", Box::new(cost::write_csv)),
         ("quantiles.csv", Box::new(write_quantiles_csv)),
         ("latency.hlog", Box::new(write_histogram_log)),
     ];
@@ -202,22 +216,32 @@ pub fn column_names(
     names
 }
 
-/// Returns the cells of the columns `name`, `policy`, `policy_params` and `seed`. `label` is that of the
-/// policy at index `policy`.
-pub fn identifying_cells(study: &Study, policy: usize, label: &str) -> Vec<String> {
-    let params = study.policies[policy].params();
+/// Returns the cells of [`SIZE_KEYS`].
+fn size_cells(scenario: &Scenario) -> Vec<String> {
     vec![
+        scenario.configured_count().to_string(),
+        scenario.nodes.count.to_string(),
+    ]
+}
+
+/// Returns the cells of [`SIZE_KEYS`] and of the columns `name`, `policy`, `policy_params` and `seed`.
+/// `label` is that of the policy at index `policy`.
+pub fn identifying_cells(study: &Study, policy: usize, label: &str) -> Vec<String> {
+    let mut cells = size_cells(study);
+    cells.extend([
         study.name.clone(),
         label.to_owned(),
-        params,
+        study.policies[policy].params(),
         study.seed.to_string(),
-    ]
+    ]);
+    cells
 }
 
 /// Writes `runs.csv`: one row per run.
 fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let metrics = results.without_unused(results.all_metrics());
-    let names = column_names(&RUN_KEYS, &metrics, &POINT_SUFFIXES[..1]);
+    let keys = [&SIZE_KEYS[..], &RUN_KEYS].concat();
+    let names = column_names(&keys, &metrics, &POINT_SUFFIXES[..1]);
     let mut table = Table::new(results, &names, out)?;
     for (number, point) in results.points.iter().enumerate() {
         let (start, verdict, too_short) = (
@@ -244,11 +268,9 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 let value = located.and_then(|(run, index)| run.value_at(index));
                 cells.push(number_cell(value, metric.is_integer));
                 if metric.id.can_be_censored() {
-                    cells.push(
-                        located
-                            .is_some_and(|(run, index)| index.is_censored(run))
-                            .to_string(),
-                    );
+                    let is_growing = located.is_some_and(|(run, index)| index.is_censored(run));
+                    let timeout = value.and_then(|value| point.timeout(metric, value));
+                    cells.push((is_growing || timeout.is_some()).to_string());
                 }
             }
             table.write_row(number, &cells)?;
@@ -263,7 +285,8 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
     for (number, point) in results.points.iter().enumerate() {
         let estimates = latency_quantiles(&point.run_metrics().collect::<Vec<_>>(), QUANTILES);
         for (quantile, mut estimate) in QUANTILES.iter().zip(estimates) {
-            estimate.is_lower_bound |= !point.is_steady();
+            estimate.is_lower_bound |=
+                !point.is_steady() || point.timeout_at(estimate.mean).is_some();
             let mut cells = vec![point.policy.clone(), quantile.to_string()];
             cells.extend(estimate_cells(Some(estimate), false));
             cells.push(estimate.is_lower_bound.to_string());

@@ -21,6 +21,7 @@ const EXTERNAL: &[&str] = &[
     // A file of another project.
     "router_args.py",
     // Files that lbsim writes.
+    "cost.csv",
     "decisions.csv",
     "events.csv",
     "periods.csv",

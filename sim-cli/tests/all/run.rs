@@ -93,19 +93,18 @@ fn json_is_one_object() {
 fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     let sandbox = Sandbox::with_scenario(SMALL);
     let out = sandbox.path("out");
-    let [(first, manifest), (second, _)] = [1, 2].map(|threads| {
+    let [first, second] = [1, 2].map(|threads| {
         let _ = fs::remove_dir_all(&out);
         sandbox.run_quietly(&format!(
             "run small.toml --out out --threads {threads} --set nodes.count=3"
         ));
         fs::remove_dir_all(out.join("journal")).expect("removed");
-        let mut files = contents(&out);
-        let manifest = files.remove(&out.join("manifest.json").display().to_string());
-        (files, manifest.expect("a manifest"))
+        fs::remove_file(out.join("cost.csv")).expect("removed");
+        contents(&out)
     });
-    assert_eq!(first.len(), 10);
+    assert_eq!(first.len(), 11);
     assert!(first == second, "the files differ");
-    let manifest: Value = serde_json::from_slice(&manifest).expect("JSON");
+    let manifest: Value = serde_json::from_str(&sandbox.read("out/manifest.json")).expect("JSON");
     assert_eq!(manifest["inputs"]["scenario"], SMALL);
     assert_eq!(
         manifest["inputs"]["changes"][0]["values"][0]["overrides"],

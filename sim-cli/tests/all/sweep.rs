@@ -21,6 +21,10 @@ fn threads_and_shards_change_nothing() {
     // An unsharded run fills in the missing runs.
     sandbox.sweep("shared");
     assert!(sandbox.results("shared") == whole);
+    for name in ["manifest.json", "figure.svg", "report.html"] {
+        let [shared, whole] = ["shared", "whole"].map(|out| sandbox.read(&format!("{out}/{name}")));
+        assert!(shared == whole, "{name}");
+    }
     assert_eq!(sandbox.journal("shared").len(), 18);
 
     let folders = ["a", "b", "c"];

@@ -2,7 +2,7 @@
 
 use sim_core::util::format::unique;
 
-use super::float_cell;
+use super::{SIZE_KEYS, float_cell};
 use crate::sweep::values::{Quantity, Unit};
 
 /// A column with one cell per point.
@@ -15,6 +15,7 @@ pub(super) struct AxisColumn {
 ///
 /// The first column has the values as they were written. Each unit adds a numeric column. If only
 /// some values are plain numbers, the others move to `KEY_text`, so that each column has one type.
+/// So do the tables of an axis `servers` or `nodes`, because those columns hold the counts.
 pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
     let column = |suffix: &str, cell: &dyn Fn(&str) -> String| AxisColumn {
         name: format!("{key}{suffix}"),
@@ -27,7 +28,9 @@ pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
         .filter(|text| is_number(text))
         .collect();
     let mut columns = Vec::new();
-    if numbers.is_empty() {
+    if SIZE_KEYS.iter().any(|size| size.name == key) {
+        columns.push(column("_text", &str::to_owned));
+    } else if numbers.is_empty() {
         columns.push(column("", &str::to_owned));
     } else {
         let are_whole = numbers.iter().all(|text| text.parse::<i128>().is_ok());

@@ -2,8 +2,9 @@
 
 use lbsim_report::reference::terms::{TERMS, Term};
 use lbsim_report::reference::{self, Example, Key, Policy, PolicyKind};
-use lbsim_runner::tables::SERVER_NAME_KEYS;
+use lbsim_runner::tables::cost::COST_KEYS;
 use lbsim_runner::tables::events::EVENT_KEYS;
+use lbsim_runner::tables::{SERVER_NAME_KEYS, SIZE_KEYS};
 use sim_core::metrics::columns::tables::{
     BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
     POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
@@ -87,14 +88,25 @@ pub fn metrics() -> String {
         };
     add_file(
         "points.csv",
-        &[&[POINT_KEY, AXES], &POINT_KEYS, &LOWER_BOUND_KEYS],
+        &[
+            &[POINT_KEY, AXES],
+            &SIZE_KEYS,
+            &POINT_KEYS,
+            &LOWER_BOUND_KEYS,
+        ],
         &[&POINT_SUFFIXES[..], &[CENSORED_SUFFIX]].concat(),
         &[],
     );
     add_file(
         "runs.csv",
-        &[&[POINT_KEY, AXES], &RUN_KEYS, &[METRICS]],
+        &[&[POINT_KEY, AXES], &SIZE_KEYS, &RUN_KEYS, &[METRICS]],
         &[CENSORED_SUFFIX],
+        &[],
+    );
+    add_file(
+        "cost.csv",
+        &[&[POINT_KEY, AXES], &SIZE_KEYS, &DETAIL_KEYS, &COST_KEYS],
+        &[],
         &[],
     );
     add_file(
