@@ -147,13 +147,7 @@ fn a_run_resumes_from_existing_results() {
             sandbox.run_quietly(&format!("run small.toml {arguments} --out {out}"));
         }
         assert_eq!(journals(), expected, "{arguments}");
-        let [files, new] = ["out", "new"].map(|name| {
-            let files = contents(&sandbox.path(name)).into_iter();
-            let files = files.map(|(path, bytes)| (path.replace("/new/", "/out/"), bytes));
-            let is_table =
-                |(path, _): &(String, _)| path.ends_with("csv") || path.ends_with("hlog");
-            files.filter(is_table).collect::<BTreeMap<_, _>>()
-        });
+        let [files, new] = ["out", "new"].map(|name| sandbox.results(name));
         assert!(files == new, "{arguments}: {:?}", files.keys());
         fs::remove_dir_all(sandbox.path("new")).expect("removed");
     }
