@@ -24,8 +24,10 @@ use self::record::Selftest;
 use crate::Failure;
 
 /// The maximum number of events in the first measurement of a case. An event costs as much as a plain
-/// request, so this is about 2 s on one core. `data/oracles/tables.toml` counts the events.
-const MAX_EVENTS: f64 = 1e7;
+/// request, so this is about 0.6 s on one core. `data/oracles/tables.toml` counts the events.
+const MAX_EVENTS: f64 = 2e6;
+/// The same with `--quick`. Its cases need less, but none may stay inconclusive by chance.
+const MAX_EVENTS_QUICK: f64 = 1e7;
 /// The same with `--long`. It admits every case; SWIM with 64 members is the largest.
 const MAX_EVENTS_LONG: f64 = 2e9;
 
@@ -39,7 +41,7 @@ pub struct SelftestArgs {
     /// Run a sample of the cases, which takes less than a minute
     #[arg(long)]
     pub quick: bool,
-    /// Run every case, allow runs that are 200 times as long, and fail if a comparison is inconclusive. This takes hours
+    /// Run every case, allow runs that are 1,000 times as long, and fail if a comparison is inconclusive. This takes hours
     #[arg(long, conflicts_with = "quick")]
     pub long: bool,
     /// Run only the group with this name, or the cases whose name contains this text
@@ -64,6 +66,8 @@ impl SelftestArgs {
     const fn max_events(&self) -> f64 {
         if self.long {
             MAX_EVENTS_LONG
+        } else if self.quick {
+            MAX_EVENTS_QUICK
         } else {
             MAX_EVENTS
         }
@@ -95,10 +99,11 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
             .into());
     }
     let binary = digest(&fs::read(std::env::current_exe()?)?);
-    let measured_by = format!("{} seed {} long {}", &binary[..12], args.seed, args.long);
+    let max_events = args.max_events();
+    let measured_by = format!("{} seed {} events {max_events}", &binary[..12], args.seed);
     let settings = ValidationSettings {
         seed: args.seed,
-        max_events: args.max_events(),
+        max_events,
         measured_by: &measured_by,
     };
     let (cases, too_long): (Vec<Case>, Vec<Case>) =
@@ -204,6 +209,27 @@ mod tests {
             let names: Vec<&str> = left_out.iter().map(|case| case.name.as_str()).collect();
             assert_eq!(names.is_empty(), expected, "{options}: {names:?}");
             assert_eq!(args.needs_all(), expected, "{options}");
+        }
+    }
+
+    #[test]
+    fn the_default_suite_includes_failure_detection() {
+        let settings = ValidationSettings {
+            seed: 1,
+            max_events: MAX_EVENTS,
+            measured_by: "test",
+        };
+        let mut cases = cases(false, None);
+        cases.retain(|case| settings.allows(case));
+        for (prefix, suffix) in [
+            ("hb-", "@watched"),
+            ("hb-", "@crash"),
+            ("swim-", ""),
+            ("avail-", "@retried"),
+        ] {
+            let is_match =
+                |case: &Case| case.name.starts_with(prefix) && case.name.ends_with(suffix);
+            assert!(cases.iter().any(is_match), "{prefix}{suffix}");
         }
     }
 }

@@ -44,13 +44,7 @@ impl ValidationSettings<'_> {
         // The largest factor by which a repeat may be longer. A target that would need more is not
         // repeated.
         let limit = (MIN_REPEAT_FACTOR * self.max_window(case) / window).max(MIN_REPEAT_FACTOR);
-        let factor = |result: &TargetResult| match result.verdict {
-            Agreement::Pass => None,
-            Agreement::Miss | Agreement::NoValue => Some(MIN_REPEAT_FACTOR),
-            Agreement::TooWide => {
-                Some(required_length_factor(result)).filter(|factor| *factor <= limit)
-            }
-        };
+        let factor = |result: &TargetResult| repeat_factor(result, limit);
         let longest = results.iter().filter_map(factor).fold(0.0, f64::max);
         // Add 50%, because the variance is only an estimate.
         let window = window * (1.5 * longest).clamp(MIN_REPEAT_FACTOR, limit);
@@ -77,7 +71,8 @@ impl ValidationSettings<'_> {
         let mut window = template.pilot_window;
         if template.is_scalable {
             let longest = self.max_window(case);
-            let pilot = self.measure(case, window.min(longest), 0);
+            window = window.min(longest);
+            let pilot = self.measure(case, window, 0);
             let factors = pilot.iter().filter_map(|result| {
                 // The event is too rare to have occurred in the pilot run.
                 let is_unseen = result.simulated == 0.0 && result.theory.abs() > result.widest;
@@ -86,7 +81,7 @@ impl ValidationSettings<'_> {
                 }
                 // A target that stays inconclusive even in the longest window is not worth that window.
                 let factor = required_length_factor(result);
-                (result.window * factor <= longest).then_some(factor)
+                (window * factor <= longest).then_some(factor)
             });
             window = (window * PILOT_MARGIN * factors.fold(0.1, f64::max)).min(longest);
         }
@@ -191,6 +186,21 @@ impl ValidationSettings<'_> {
     }
 }
 
+/// Returns the factor by which a repeat must be longer, or `None` if the target is not repeated.
+/// `limit` is the largest possible factor.
+fn repeat_factor(result: &TargetResult, limit: f64) -> Option<f64> {
+    match result.verdict {
+        Agreement::Pass => None,
+        // All replications gave the same value, as they do if a rare event never occurred.
+        Agreement::Miss if result.half_width == 0.0 => Some(limit),
+        Agreement::Miss | Agreement::NoValue => Some(MIN_REPEAT_FACTOR),
+        Agreement::TooWide => {
+            let factor = required_length_factor(result);
+            (factor <= limit).then_some(factor)
+        }
+    }
+}
+
 /// Returns the factor by which a run must be longer for its confidence interval to be narrow
 /// enough. The width shrinks with the square root of the length.
 fn required_length_factor(result: &TargetResult) -> f64 {
@@ -216,6 +226,33 @@ mod tests {
         let result = settings.measure(&case, 3_000.0, 1).swap_remove(0);
         assert!((0.47..0.53).contains(&result.simulated), "{result:?}");
         assert!((0.018..0.042).contains(&result.half_width), "{result:?}");
+    }
+
+    #[test]
+    fn a_repeat_is_as_long_as_its_target_needs() {
+        use Agreement::{Miss, Pass, TooWide};
+        let settings = ValidationSettings {
+            seed: 1,
+            max_events: 0.0,
+            measured_by: "test",
+        };
+        let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
+        let measured = settings.measure(&case, 10.0, 1).swap_remove(0);
+        for (verdict, half_width, expected) in [
+            (Pass, 0.0, None),
+            (Miss, 0.5, Some(4.0)),
+            (Miss, 0.0, Some(9.0)),
+            (TooWide, 3.0, Some(9.0)),
+            (TooWide, 3.1, None),
+        ] {
+            let result = TargetResult {
+                verdict,
+                half_width,
+                widest: 1.0,
+                ..measured.clone()
+            };
+            assert_eq!(repeat_factor(&result, 9.0), expected, "{result:?}");
+        }
     }
 
     /// A repeat may have 4 × 1,000 events. That is 20 replications of 100 service times with 2 events each.

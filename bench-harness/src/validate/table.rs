@@ -219,7 +219,7 @@ impl Row {
             pilot_window: self.number("pilot"),
             is_scalable: self.holds("scalable"),
             max_samples: self.number("samples") as u64,
-            sample_interval: self.number("sample"),
+            min_sample_interval: self.number("sample"),
             max_window: self.number("longest"),
             max_part: self.number("part"),
             events_per_service: self.number("events"),
@@ -315,7 +315,7 @@ mod tests {
         let cases = cases(false, None);
         let mut names: Vec<&str> = cases.iter().map(|case| case.name.as_str()).collect();
         let targets: usize = cases.iter().map(|case| case.targets.len()).sum();
-        assert_eq!((cases.len(), targets), (559, 2_799));
+        assert_eq!((cases.len(), targets), (559, 2_793));
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), cases.len());

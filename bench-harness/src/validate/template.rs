@@ -35,8 +35,8 @@ pub struct ScenarioTemplate {
     pub is_scalable: bool,
     /// The maximum number of samples in the measurement window.
     pub max_samples: u64,
-    /// The exact time between samples, or 0 to derive it from `samples`.
-    pub sample_interval: f64,
+    /// The minimum time between samples.
+    pub min_sample_interval: f64,
     /// The longest measurement window that the case allows.
     pub max_window: f64,
     /// The longest window of one run. A replication with a longer window is the mean of several runs.
@@ -62,13 +62,9 @@ impl ScenarioTemplate {
             ((services * SERVICE_NS as f64 / self.quantum_ns as f64).ceil() as u64).max(1)
         };
         let all = quanta(self.warmup) + quanta(window);
-        let sample = if self.sample_interval > 0.0 {
-            quanta(self.sample_interval)
-        } else {
-            (quanta(window) / self.max_samples)
-                .max(quanta(0.5))
-                .max(all.div_ceil(MAX_SAMPLES))
-        };
+        let sample = quanta(self.min_sample_interval)
+            .max(quanta(window) / self.max_samples)
+            .max(all.div_ceil(MAX_SAMPLES));
         // Round up to whole samples, so that the samples of the warmup can be dropped.
         let warmup = quanta(self.warmup).next_multiple_of(sample);
         let duration = warmup + quanta(window).next_multiple_of(sample);
