@@ -41,10 +41,14 @@ FRACTIONS = re.compile(r"herd_index|(success|error|duplicate|failed)_rate$|(_sha
 # An axis is logarithmic if its largest value is more than this many times its smallest.
 LOG_SPAN = 5
 BOUND_LABEL = "lower bound"
+# The width of a line, and that of the first of nested lines, in pixels.
+LINE_WIDTH, NESTED_WIDTH = 2, 4.2
 # A line with more samples than this has no dots.
 MAX_DOTS = 50
+# In a text, this sign follows a value whose runs are too short, as on lbsim's screen.
+SHORT_SIGN, SHORT_LABEL = "~", "runs too short"
 # The marks of a point and their shapes.
-MARKS = {"over 1% errors": "M-1-1L1 1M1-1L-1 1", "still growing": "triangle-up", "runs too short": "circle"}
+MARKS = {"over 1% errors": "M-1-1L1 1M1-1L-1 1", "still growing": "triangle-up", SHORT_LABEL: "circle"}
 # The size of the label of a line, and its distance from the line, in pixels.
 LABEL_HEIGHT, LETTER_WIDTH, LABEL_GAP = 14, 6.5, 15
 
@@ -147,7 +151,7 @@ def line_styles(names):
     """Returns the color and the dash pattern of each line. The part of a name before a comma decides its color."""
     styles, spare = {}, {}
     for name in names:
-        kind = name.split(",")[0]
+        kind = name.removesuffix(f" {SHORT_SIGN}").split(",")[0]
         color = COLORS.get(kind) or spare.setdefault(kind, SPARE_COLORS[len(spare) % len(SPARE_COLORS)])
         uses = sum(color == used for used, _ in styles.values())
         styles[name] = color, DASHES[uses % len(DASHES)]
@@ -190,15 +194,39 @@ def place_labels(curves):
 
 
 def find_marks(points, metric):
-    """Returns an expression for the list of the `MARKS` of each point. A figure of errors needs no mark for them."""
+    """Returns an expression for the list of the `MARKS` of each point, as far as `points` has their columns of `points.csv`.
+
+    Only a figure of the latency marks errors.
+    """
     checks = {"error_rate": pl.col("error_rate") > 0.01, "success_rate": pl.col("success_rate") < 0.99}
     errors = [check for column, check in checks.items() if column in points.columns and metric.startswith("latency")]
     applies = [
         pl.any_horizontal(pl.lit(False), *errors),
-        pl.col("verdict") == "backlogged",
-        pl.col("too_short"),
+        pl.col("verdict") == "backlogged" if "verdict" in points.columns else pl.lit(False),
+        pl.col("too_short") if "too_short" in points.columns else pl.lit(False),
     ]
     return pl.concat_list(pl.when(condition).then(pl.lit(mark)) for mark, condition in zip(MARKS, applies)).list.drop_nulls()
+
+
+def marked(text, point):
+    """Returns the text for a value of a row of `points.csv`, with `SHORT_SIGN` if the runs are too short."""
+    return f"{text} {SHORT_SIGN}" if point["too_short"] else text
+
+
+def mark_column(data, column):
+    """Applies `marked` to a column of texts."""
+    return data.with_columns(pl.Series(column, [marked(row[column], row) for row in data.iter_rows(named=True)], pl.String))
+
+
+def with_note(chart, *lines):
+    """Returns a chart with lines of small text below it."""
+    note = alt.Title(list(lines), orient="bottom", fontSize=11, fontWeight="normal", color="#444", offset=12, lineHeight=15)
+    return alt.vconcat(chart, title=note)
+
+
+def with_sign_explained(chart, points):
+    """Explains `SHORT_SIGN` below a chart if one of its `points` has it."""
+    return with_note(chart, f"{SHORT_SIGN} {SHORT_LABEL}") if points["too_short"].any() else chart
 
 
 def describe(keys):
@@ -211,11 +239,12 @@ def describe(keys):
 def bars(data, y, label):
     """Plots the column `y` of `points.csv` with one bar per row, and its interval. The column `label` names the bars."""
     low, high = (pl.col(f"{y}_ci_{end}").cast(pl.Float64) for end in ("low", "high"))
-    rows = data.select("policy", value=y, label=label, low=low.clip(lower_bound=0), high=high)
+    rows = mark_column(data, label).select("policy", value=y, label=label, low=low.clip(lower_bound=0), high=high)
     base = alt.Chart(rows, width=400).encode(y=alt.Y("label:N", sort=None, title=None, axis=alt.Axis(labelLimit=600)))
     axis = {"title": title_of(y), "axis": alt.Axis(format="~%" if FRACTIONS.search(y) else ",~f")}
     color = alt.Color("policy:N", scale=color_scale(data["policy"]), legend=None)
-    return base.mark_bar().encode(x=alt.X("value:Q", **axis), color=color) + base.mark_rule().encode(x=alt.X("low:Q", **axis), x2="high:Q")
+    intervals = base.mark_rule().encode(x=alt.X("low:Q", **axis), x2="high:Q")
+    return with_sign_explained(base.mark_bar().encode(x=alt.X("value:Q", **axis), color=color) + intervals, data)
 
 
 def lines_by_axes(data, x, y, axes, **options):
@@ -230,23 +259,23 @@ def lines_by_axes(data, x, y, axes, **options):
     return lines(data, x, y, "line", panel="panel" if outer else None, **options)
 
 
-def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, has_marks=False, title="", size=None):
+def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, is_nested=False, title="", size=None):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
-    If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them.
+    If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them. Rows of `points.csv` get the `MARKS` that apply.
 
     panel:           A column of titles. Each gets a panel, and all panels have the same axes.
     x_axis, y_axis:  Fields of `Axis` that replace the automatic ones.
     references:      The heights of horizontal lines, by label.
     bound:           A column of lower bounds. A dotted line shows the lowest at each x in each panel.
     shade:           The start and the end of a period on the x-axis. The lines then have no dots.
-    has_marks:       Whether `data` has rows of `points.csv`, which get the `MARKS` that apply.
+    is_nested:       Whether each line is thinner than the one before, so that lines that coincide stay visible.
     size:            The width and the height of a panel, in pixels. Wide panels are stacked.
     """
     low, high = (f"{y}_ci_{end}" if f"{y}_ci_low" in data.columns else y for end in ("low", "high"))
     numbers = {name: pl.col(column).cast(pl.Float64) for name, column in dict(x=x, y=y, low=low, high=high).items()}
     numbers["bound"] = (pl.col(bound) if bound else pl.lit(None)).cast(pl.Float64)
-    rows = data.select(name=by, panel=pl.col(panel) if panel else pl.lit(title), marks=find_marks(data, y) if has_marks else pl.lit([], pl.List(pl.String)), **numbers).drop_nulls(["x", "y"])
+    rows = data.select(name=by, panel=pl.col(panel) if panel else pl.lit(title), marks=find_marks(data, y), **numbers).drop_nulls(["x", "y"])
     if rows.is_empty():
         return Markdown(f"These results have no {title_of(y)}.")
     x_values = sorted(rows["x"].unique())
@@ -258,22 +287,29 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     colors = {name: COLORS.get(name, "#777") for name in [*references, BOUND_LABEL]} | {name: color for name, (color, _) in styles.items()}
     dashes = alt.Scale(domain=list(styles), range=[dash for _, dash in styles.values()])
     color = alt.Color("name:N", scale=alt.Scale(domain=list(colors), range=list(colors.values())), legend=None)
+    shapes = {mark: shape for mark, shape in MARKS.items() if rows["marks"].list.contains(mark).any()}
+    widths = [max(1, NESTED_WIDTH - index) if is_nested else LINE_WIDTH for index in range(len(styles))]
+    widths, areas = (alt.Scale(type="ordinal", domain=list(styles), range=sizes) for sizes in (widths, [2 * (2 + width) ** 2 for width in widths]))
     horizontal, vertical = x_axis.encode(alt.X, "x"), y_axis.encode(alt.Y, "y")
 
     def draw_panel(part):
         base = alt.Chart(part.with_columns(pl.col("low", "high").clip(y_axis.low, y_axis.high))).encode(x=horizontal, color=color)
         layers = [
             base.mark_area(opacity=0.2).encode(y=y_axis.encode(alt.Y, "low"), y2="high:Q"),
-            base.mark_line(strokeWidth=2, clip=True).encode(y=vertical, strokeDash=alt.StrokeDash("name:N", scale=dashes, legend=None)),
+            base.mark_line(clip=True).encode(
+                y=vertical,
+                strokeDash=alt.StrokeDash("name:N", scale=dashes, legend=None),
+                strokeWidth=alt.StrokeWidth("name:N", scale=widths, legend=None),
+            ),
         ]
         if shade:
             period = alt.Chart(pl.DataFrame({"x": [shade[0]], "end": [shade[1]]}))
             layers.insert(0, period.mark_rect(color=GRAY, opacity=0.18).encode(x=horizontal, x2="end:Q"))
         elif len(x_values) <= MAX_DOTS:
-            layers.append(base.mark_circle(size=32, opacity=1, clip=True).encode(y=vertical))
+            layers.append(base.mark_circle(opacity=1, clip=True).encode(y=vertical, size=alt.Size("name:N", scale=areas, legend=None)))
         marks = part.filter(pl.col("marks").list.len() > 0).explode("marks")
         if len(marks):
-            shape = alt.Shape("marks:N", title=None, scale=alt.Scale(domain=list(MARKS), range=list(MARKS.values())), legend=alt.Legend(orient="bottom"))
+            shape = alt.Shape("marks:N", title=None, scale=alt.Scale(domain=list(shapes), range=list(shapes.values())), legend=alt.Legend(orient="bottom"))
             layers.append(alt.Chart(marks).mark_point(size=170, opacity=1).encode(x=horizontal, y=vertical, color=color, shape=shape))
         if references:
             levels = pl.DataFrame({"name": list(references), "y": list(map(float, references.values()))})
@@ -298,33 +334,36 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
 
 
 def cdf(quantiles, title=""):
-    """Plots the cumulative distribution of the latency for each policy, from rows of `quantiles.csv`."""
+    """Plots the cumulative distribution of the latency for each policy, from rows of `quantiles.csv` with the column `too_short`."""
     if quantiles.is_empty():
         return Markdown("These results have no latencies.")
+    quantiles = mark_column(quantiles, "policy")
     styles = line_styles(quantiles["policy"].unique(maintain_order=True))
     colors, dashes = (alt.Scale(domain=list(styles), range=list(values)) for values in zip(*styles.values()))
-    return alt.Chart(quantiles, title=title, width=520, height=280).mark_line().encode(
+    chart = alt.Chart(quantiles, title=title, width=520, height=280).mark_line().encode(
         x=Axis.fit("latency_ms", quantiles["latency_ms"], margin=0.02, title="latency (ms)").encode(alt.X, "latency_ms"),
         y=Axis("requests at or below this latency", 0, 1, is_fraction=True).encode(alt.Y, "quantile"),
         color=alt.Color("policy:N", scale=colors),
         strokeDash=alt.StrokeDash("policy:N", scale=dashes),
     )
+    return with_sign_explained(chart, quantiles)
 
 
 def with_interval(row, metric):
     """Formats a metric of a point with its confidence interval, such as "48.2 ± 0.4". One replication gives no interval."""
     mean, high = row[metric], row[f"{metric}_ci_high"]
-    return f"{mean:.1f}" if high is None else f"{mean:.1f} ± {high - mean:.1f}"
+    return marked(f"{mean:.1f}" if high is None else f"{mean:.1f} ± {high - mean:.1f}", row)
 
 
 def table(rows):
     """Returns a Markdown table for a data frame, or for a list of dictionaries from heading to value.
 
-    A column is aligned right if it starts with a number in the last row.
+    A column is aligned right if it starts with a number in the last row. If a cell is `marked`, a line below the table explains the sign.
     """
     rows = rows.to_dicts() if isinstance(rows, pl.DataFrame) else rows
     if not rows:
         return Markdown("These results have no rows for this table.")
     cells = [["n/a" if value is None else str(value) for value in row.values()] for row in rows]
     alignment = ["--:" if re.match(r"[-+]?\d", text) else "---" for text in cells[-1]]
-    return Markdown("".join(f"| {' | '.join(line)} |\n" for line in [rows[0].keys(), alignment, *cells]))
+    legend = f"\n`{SHORT_SIGN}` {SHORT_LABEL}\n" if any(SHORT_SIGN in text for line in cells for text in line) else ""
+    return Markdown("".join(f"| {' | '.join(line)} |\n" for line in [rows[0].keys(), alignment, *cells]) + legend)

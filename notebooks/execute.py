@@ -7,12 +7,17 @@ A cell with the tag `figure:NAME` becomes `docs/figures/NAME.svg`. A cell with t
 the table after `<!-- table: NAME -->` in `docs/PAGE.md`. `--write` also writes `checksums.txt`, from which
 `xtask/tests/notebooks.rs` detects stale output without Python.
 
+A figure or a table must mark the points whose runs are too short. To find those that show such a point, each notebook
+runs a second time, with other values for these points.
+
 The script installs the packages of `requirements.lock` into `target/notebooks-venv`.
 """
 
 import argparse
 import base64
 import colorsys
+import copy
+import doctest
 import hashlib
 import io
 import json
@@ -50,6 +55,32 @@ def add_svg(spec, render_png=alt.renderers.get()):
 alt.renderers.register("png+svg", add_svg)
 alt.renderers.enable("png+svg")
 """
+# Runs before the second execution. It halves the results of all points whose runs are too short, however a notebook reads them.
+HALVE_SHORT_POINTS = """
+from pathlib import Path
+
+import altair as alt
+import charts
+import polars as pl
+import polars.selectors as cs
+
+def read_halved(path, read_csv=pl.read_csv, **options):
+    table, points = read_csv(path, **options), Path(path).with_name("points.csv")
+    if "too_short" in table.columns:
+        is_short = pl.col("too_short")
+    elif "point" in table.columns and points.exists():
+        is_short = pl.col("point").is_in(read_csv(points, columns=["point", "too_short"]).filter("too_short")["point"].to_list())
+    else:
+        return table
+    estimates = [column.removesuffix("_ci_low") for column in table.columns if column.endswith("_ci_low")]
+    results = cs.float() & (cs.by_name(estimates) | cs.matches("_ci_|latency|p99"))
+    return table.with_columns(results * pl.when(is_short).then(0.5).otherwise(1.0))
+
+pl.read_csv = read_halved
+alt.renderers.enable("svg")
+"""
+# A cell that starts with this has the assertions on the recorded results.
+CHECKS = "# Checks the conclusions"
 
 
 def enter_environment():
@@ -66,13 +97,13 @@ def enter_environment():
     sys.exit(subprocess.run([python, *sys.argv]).returncode)
 
 
-def execute(notebook):
-    """Replaces the output of a notebook. Raises `CellExecutionError` if a cell fails."""
+def execute(notebook, prelude):
+    """Replaces the output of a notebook, after running the code `prelude`. Raises `CellExecutionError` if a cell fails."""
     import nbformat
     from nbclient import NotebookClient
 
     kernel = notebook.metadata.kernelspec
-    notebook.cells.insert(0, nbformat.v4.new_code_cell(PRELUDE))
+    notebook.cells.insert(0, nbformat.v4.new_code_cell(prelude))
     # The kernel would warn that its connection on loopback is not encrypted.
     options = {"extra_arguments": ["--log-level=ERROR"], "record_timing": False, "coalesce_streams": True}
     NotebookClient(notebook, resources={"metadata": {"path": DIRECTORY}}, **options).execute()
@@ -126,6 +157,41 @@ def text_output(notebook):
     ]
 
 
+def list_exhibits(cell):
+    """Returns the figures of a cell as SVG, and its tables as Markdown."""
+    bundles = [output.get("data", {}) for output in cell.outputs]
+    exhibits = [data[kind] for data in bundles for kind in ("image/svg+xml", "text/markdown") if kind in data]
+    # The IDs of clip paths depend on how many images the kernel has rendered.
+    return [re.sub(r"clip\d+", "clip", exhibit) for exhibit in exhibits]
+
+
+def lacks_mark(exhibit, halved):
+    r"""Returns whether a figure, or a row of a table, shows a point that is too short without its mark.
+
+    `halved` is the same exhibit after `HALVE_SHORT_POINTS`. A table of statistics may count such points in a column `Too short`.
+
+    >>> [lacks_mark(figure, "<svg>1") for figure in ("<svg>1", "<svg>2", "<svg>2 runs too short")]
+    [False, True, False]
+    >>> [lacks_mark(table, "| 1 ~ |\n| 3 |") for table in ("| 2 ~ |\n| 3 |", "| 2 ~ |\n| 6 |", "| Too short |\n| 6 |")]
+    [False, True, False]
+    """
+    if exhibit.startswith("<svg"):
+        return exhibit != halved and "too short" not in exhibit
+    changed_rows = set(exhibit.splitlines()) - set(halved.splitlines())
+    return "| Too short |" not in exhibit and any("~" not in row for row in changed_rows)
+
+
+def find_unmarked(notebook):
+    """Returns the numbers of the cells of an executed notebook that show a point that is too short without its mark."""
+    second = copy.deepcopy(notebook)
+    for cell in code_cells(second):
+        if cell.source.startswith(CHECKS):
+            cell.source = "pass"
+    execute(second, HALVE_SHORT_POINTS)
+    pairs = zip(code_cells(notebook), code_cells(second))
+    return [cell.execution_count for cell, halved in pairs if any(map(lacks_mark, list_exhibits(cell), list_exhibits(halved)))]
+
+
 def extract_docs(notebook, files):
     """Moves the tagged figures and tables of an executed notebook into `files`, a dictionary from path to text."""
     for cell in code_cells(notebook):
@@ -159,6 +225,8 @@ def main():
     import nbformat
     from nbclient.exceptions import CellExecutionError
 
+    if doctest.testmod().failed:
+        sys.exit("The examples in execute.py failed.")
     files, failed = {}, []
     for path in sorted(DIRECTORY.glob("*.ipynb")):
         print(path.name, flush=True)
@@ -167,11 +235,15 @@ def main():
         try:
             if not any("RESULTS = None" in cell.source for cell in code_cells(notebook)):
                 sys.exit(f"{path.name} must read the recorded results. Set `RESULTS = None` in it.")
-            execute(notebook)
+            execute(notebook, PRELUDE)
+            unmarked = find_unmarked(notebook)
         except CellExecutionError as error:
             print(error)
             failed.append(path.name)
             continue
+        if unmarked:
+            print(f"The cells {unmarked} show points whose runs are too short. Lengthen the runs, or use `charts.marked`.")
+            failed.append(path.name)
         if not arguments.write and text_output(notebook) != stored:
             print("The stored output is stale. Run `cargo xtask figures`.")
             failed.append(path.name)

@@ -49,11 +49,18 @@ pub struct PolicyScore {
     /// The probes, their responses and unsolicited load signals per request. Heartbeats and health checks do not
     /// count, because they are part of the fleet.
     pub messages_per_request: f64,
+    /// Whether the runs are too short for their load. The p99 of longer ones may differ.
+    pub is_too_short: bool,
 }
 
 impl PolicyScore {
     /// Scores the runs of a policy in `scenario`. Without a run, every request counts as an error.
-    pub fn new(policy: &str, scenario: &Scenario, runs: &[&RunMetrics]) -> Self {
+    pub fn new(
+        policy: &str,
+        scenario: &Scenario,
+        runs: &[&RunMetrics],
+        is_too_short: bool,
+    ) -> Self {
         let mean = |id: MetricId| {
             let index = MetricIndex::resolve(scenario, id.into())?;
             Some(index.estimate(runs.iter().copied())?.mean)
@@ -66,6 +73,7 @@ impl PolicyScore {
             error_rate: mean(MetricId::ErrorRate).unwrap_or(1.0),
             messages_per_request: messages_per_s * seconds(window.end - window.start)
                 / arrived.max(1.0),
+            is_too_short,
         };
         if has_wrong_responses(scenario) && score.p99_ms.is_finite() {
             let mut latency = LatencyHistogram::default();
@@ -172,6 +180,7 @@ pub(crate) mod tests {
             p99_ms,
             error_rate,
             messages_per_request: 0.0,
+            is_too_short: false,
         }
     }
 

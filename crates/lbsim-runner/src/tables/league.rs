@@ -71,6 +71,7 @@ fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
         "near_best",
         "more_errors",
         "harmed",
+        "too_short",
     ])?;
     for (seed, scores) in &league.fleets {
         for score in scores {
@@ -85,6 +86,7 @@ fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
                 comparison.is_near_best().to_string(),
                 comparison.has_more_errors().to_string(),
                 comparison.is_harmed.to_string(),
+                score.is_too_short.to_string(),
             ])?;
         }
     }
