@@ -2,13 +2,16 @@
 """Measures a cluster of Serf agents (LAN profile) on loopback. Prints CSV rows.
 
 Usage: serf.py MEMBERS PLAN RUN, with PLAN one of idle, kill, pause, loss.
-Run it in a network namespace of its own: it reads the IP counters, and the plan loss adds a firewall rule.
+It needs root to enter a network namespace of its own: it reads the IP counters, and the plan loss adds a firewall rule.
 SERF names the program.
 Times are taken when a log line is read. Each plan takes about 70 s.
 """
 
 import json, os, random, selectors, signal, subprocess, sys, tempfile, time
 
+import rig
+
+rig.enter_network_namespace()
 N, PLAN, RUN = int(sys.argv[1]), sys.argv[2], sys.argv[3]
 SERF = os.environ.get("SERF", "serf")
 now, T0 = time.monotonic, time.monotonic()

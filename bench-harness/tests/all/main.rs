@@ -7,6 +7,7 @@ mod cell_files;
 mod chitchat;
 mod error_handling;
 mod instructions;
+mod mechanisms;
 mod proxies;
 mod recorded_cells;
 mod scale;

@@ -1,0 +1,175 @@
+//! Simulates the recorded runs of routing by load reports, of network faults and of registries.
+//!
+//! Each has a CSV file of measurements in `data/calibration`, and a TOML file with its scenario and
+//! the rows of its table on the accuracy page.
+
+use lbsim_report::format::number::count;
+use rayon::prelude::*;
+use serde::Deserialize;
+use sim_core::engine::simulation::{Options, simulate};
+use sim_core::metrics::columns::metric;
+use toml::Value;
+
+use crate::accuracy_page::{check_table, is_complete};
+use crate::cell_files::{read_cells, read_rows};
+use crate::recorded_cells::parse_scenario;
+
+/// The simulated runs per row. They estimate the standard deviation of one run to about 16%.
+const REPLICATIONS: u32 = 20;
+/// Two means disagree if they are further apart than this many standard errors. Chance does that in
+/// under 1% of the comparisons.
+const MAX_STANDARD_ERRORS: f64 = 3.0;
+/// Unless the check is complete, one in this many rows is simulated.
+const SAMPLE_STEP: usize = 4;
+
+/// A TOML file. `data/calibration/README.md` describes its keys.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TableFile {
+    header: Vec<String>,
+    metrics: Vec<String>,
+    scenario: String,
+    rows: Vec<Row>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Row {
+    title: String,
+    cells: Vec<String>,
+    metrics: Option<Vec<String>>,
+    lbsim: Value,
+    otherwise: Option<String>,
+}
+
+/// A row of a CSV file.
+#[derive(Deserialize)]
+struct Measurement {
+    cell: String,
+    metric: String,
+    value: f64,
+}
+
+/// The values of one metric in the real and in the simulated runs.
+struct Comparison {
+    real: Vec<f64>,
+    simulated: Vec<f64>,
+}
+
+fn mean(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len() as f64
+}
+
+impl Comparison {
+    /// Returns whether chance explains the difference of the means. There are too few real runs to
+    /// estimate their variance, so it is taken to be that of the simulated ones.
+    fn agrees(&self) -> bool {
+        let (real_runs, runs) = (self.real.len() as f64, self.simulated.len() as f64);
+        let center = mean(&self.simulated);
+        let deviations = self.simulated.iter().map(|value| value - center);
+        let variance = deviations.map(|gap| gap * gap).sum::<f64>() / (runs - 1.0);
+        let standard_error = (variance / real_runs + variance / runs).sqrt();
+        (mean(&self.real) - center).abs() <= MAX_STANDARD_ERRORS * standard_error
+    }
+
+    /// Formats the real and the simulated mean, in bold if they disagree.
+    fn format_means(&self) -> String {
+        let bold = if self.agrees() { "" } else { "**" };
+        let (real, simulated) = (count(mean(&self.real)), count(mean(&self.simulated)));
+        format!("{bold}{real} ({simulated}){bold}")
+    }
+
+    fn format_real_range(&self) -> String {
+        let values = || self.real.iter().copied();
+        let lowest = count(values().fold(f64::INFINITY, f64::min));
+        let highest = count(values().fold(0.0, f64::max));
+        if lowest == highest {
+            lowest
+        } else {
+            format!("{lowest} to {highest}")
+        }
+    }
+}
+
+/// Simulates `row`, and returns one comparison per metric.
+fn compare(file: &TableFile, row: &Row, measurements: &[Measurement]) -> Vec<Comparison> {
+    let scenario = parse_scenario(&file.scenario, &[&row.lbsim]);
+    let run = |replication| simulate(&scenario, 0, replication, Options::default(), &|_| {});
+    let runs: Result<Vec<_>, _> = (0..REPLICATIONS).into_par_iter().map(run).collect();
+    let runs = runs.expect("no trace");
+    let compare_metric = |name: &String| {
+        let real: Vec<f64> = measurements
+            .iter()
+            .filter(|measured| measured.metric == *name && row.cells.contains(&measured.cell))
+            .map(|measured| measured.value)
+            .collect();
+        assert!(!real.is_empty(), "{:?} have no `{name}`", row.cells);
+        let metric = metric(name).expect(name);
+        let simulated = runs
+            .iter()
+            .map(|result| metric.compute(&scenario, result).expect(name))
+            .collect();
+        Comparison { real, simulated }
+    };
+    let metrics = row.metrics.as_ref().unwrap_or(&file.metrics);
+    metrics.iter().map(compare_metric).collect()
+}
+
+/// Checks the table `name`, and that exactly the rows with a known difference disagree.
+fn check_recording(name: &str) {
+    let file = read_cells(&format!("{name}.toml"));
+    let file: TableFile = file.try_into().expect(name);
+    let measurements: Vec<Measurement> = read_rows(&format!("{name}.csv"));
+    let mut lines = vec![
+        format!("| {} |", file.header.join(" | ")),
+        format!("|---|{}", "--:|".repeat(file.header.len() - 1)),
+    ];
+    let mut unexpected = Vec::new();
+    let step = if is_complete() { 1 } else { SAMPLE_STEP };
+    for row in file.rows.iter().step_by(step) {
+        let comparisons = compare(&file, row, &measurements);
+        let mut cells = vec![
+            row.title.clone(),
+            comparisons[0].real.len().to_string(),
+            comparisons[0].format_real_range(),
+        ];
+        cells.extend(comparisons.iter().map(Comparison::format_means));
+        let line = format!("| {} |", cells.join(" | "));
+        if comparisons.iter().all(Comparison::agrees) == row.otherwise.is_some() {
+            unexpected.push(line.clone());
+        }
+        lines.push(line);
+    }
+    check_table(name, &lines);
+    assert!(
+        unexpected.is_empty(),
+        "A row must have `otherwise` in {name}.toml if and only if it disagrees: {unexpected:#?}"
+    );
+}
+
+#[test]
+fn herding_matches_real_load_balancers() {
+    check_recording("herding");
+}
+
+#[test]
+fn network_faults_match_real_haproxy() {
+    check_recording("network_faults");
+}
+
+#[test]
+fn the_registry_matches_real_etcd_and_consul() {
+    check_recording("registry");
+}
+
+#[test]
+fn means_agree_within_three_standard_errors() {
+    // The variance is 2, so the standard error is the root of 2 / 2 + 2 / 2. Three of them are 4.24.
+    for (real, agrees) in [(14.2, true), (14.3, false), (5.8, true), (5.7, false)] {
+        let comparison = Comparison {
+            real: vec![real; 2],
+            simulated: vec![9.0, 11.0],
+        };
+        assert_eq!(comparison.agrees(), agrees, "{real}");
+    }
+}
