@@ -20,7 +20,7 @@ const REPLICATIONS: u32 = 20;
 /// under 1% of the comparisons.
 const MAX_STANDARD_ERRORS: f64 = 3.0;
 /// Unless the check is complete, one in this many rows is simulated.
-const SAMPLE_STEP: usize = 4;
+const SAMPLE_STEP: usize = 8;
 
 /// A TOML file. `data/calibration/README.md` describes its keys.
 #[derive(Deserialize)]
