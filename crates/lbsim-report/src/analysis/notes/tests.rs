@@ -137,17 +137,21 @@ fn a_run_that_ends_before_its_trace_causes_a_warning() {
 
 #[test]
 fn littles_law_is_only_checked_with_enough_data() {
-    for (ratio, requests, service_ms, warns) in [
-        (0.5, 1000, 10.0, false),
-        (0.49, 1000, 10.0, true),
-        (1.5, 1000, 10.0, false),
-        (1.51, 1000, 10.0, true),
-        (2.0, 999, 10.0, false),
-        (2.0, 1000, 2000.0, true),
-        (2.0, 1000, 2001.0, false),
+    for (ratio, requests, service_ms, [shed, canceled], warns) in [
+        (0.5, 1000, 10.0, [0.0, 0.0], false),
+        (0.49, 1000, 10.0, [0.0, 0.0], true),
+        (1.5, 1000, 10.0, [0.0, 0.0], false),
+        (1.51, 1000, 10.0, [0.0, 0.0], true),
+        (2.0, 999, 10.0, [0.0, 0.0], false),
+        (2.0, 1000, 2000.0, [0.0, 0.0], true),
+        (2.0, 1000, 2001.0, [0.0, 0.0], false),
+        (2.0, 1000, 10.0, [1.0, 0.0], false),
+        (2.0, 1000, 10.0, [0.0, 1.0], false),
     ] {
         let values = [
             (MetricId::LittleRatio, ratio),
+            (MetricId::ShedTotal, shed),
+            (MetricId::CancelledTotal, canceled),
             (MetricId::WaitMsMean, 0.0),
             (MetricId::ServiceMsMean, service_ms),
         ];
@@ -163,7 +167,7 @@ fn littles_law_is_only_checked_with_enough_data() {
         assert_eq!(
             check_littles_law(&point).is_some(),
             warns,
-            "{ratio} {requests} {service_ms}"
+            "{ratio} {requests} {service_ms} {shed} {canceled}"
         );
     }
 }
