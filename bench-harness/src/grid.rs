@@ -1,4 +1,4 @@
-//! The grid of servers, load balancers, policies and threads that `scale` and `speed` measure.
+//! The grid of workloads, servers, load balancers, policies and threads that `scale` and `speed` measure.
 
 use bench_harness::bench_workload::Workload;
 use clap::{Args, value_parser};
@@ -10,7 +10,10 @@ use crate::measure::GridCell;
 /// The axes of a grid as given on the command line. An empty axis takes its [`Defaults`].
 #[derive(Debug, Args)]
 pub struct AxisArgs {
-    /// Numbers of servers. All lists are comma-separated
+    /// The servers and the traffic. All lists are comma-separated
+    #[arg(long, value_delimiter = ',', value_enum)]
+    workloads: Vec<Workload>,
+    /// Numbers of servers
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..))]
     servers: Vec<u32>,
     /// Numbers of load balancers
@@ -27,8 +30,9 @@ pub struct AxisArgs {
     requests: u64,
 }
 
-/// The values of the axes that the command line does not set.
+/// One part of a grid: the values of the axes that the command line does not set.
 pub struct Defaults {
+    pub workload: Workload,
     pub servers: &'static [u32],
     pub nodes: &'static [u32],
     pub policies: &'static [&'static str],
@@ -36,62 +40,67 @@ pub struct Defaults {
 }
 
 impl AxisArgs {
-    /// Returns all combinations. Threads vary fastest, so the runs that a speedup compares are
-    /// close in time.
+    /// Returns all combinations of each part of a grid, without duplicates. Threads vary fastest, so
+    /// the runs that a speedup compares are close in time.
     ///
     /// # Errors
     /// One of the cells cannot be simulated.
-    pub fn cells(&self, defaults: &Defaults, workload: Workload) -> Result<Vec<GridCell>, Failure> {
-        let policies: Vec<&str> = self.policies.iter().map(String::as_str).collect();
+    pub fn cells(&self, parts: &[Defaults]) -> Result<Vec<GridCell>, Failure> {
         let mut cells = Vec::new();
+        for part in parts {
+            for workload in axis(&self.workloads, &[part.workload]) {
+                self.add_cells(part, workload, &mut cells);
+            }
+        }
+        let cells = unique(cells.into_iter());
+        for cell in &cells {
+            cell.scenario()?;
+        }
+        Ok(cells)
+    }
+
+    fn add_cells(&self, defaults: &Defaults, workload: Workload, cells: &mut Vec<GridCell>) {
+        let policies: Vec<&str> = self.policies.iter().map(String::as_str).collect();
         for servers in axis(&self.servers, defaults.servers) {
             for nodes in axis(&self.nodes, defaults.nodes) {
                 for policy in axis(&policies, defaults.policies) {
                     for threads in axis(&self.threads, &defaults.threads) {
-                        let (policy, requests) = (policy.to_owned(), self.requests);
-                        let cell = GridCell {
+                        cells.push(GridCell {
                             servers,
                             nodes,
-                            policy,
+                            policy: policy.to_owned(),
                             threads,
                             workload,
-                            requests,
-                        };
-                        cell.scenario()?;
-                        cells.push(cell);
+                            requests: self.requests,
+                            times_systems: false,
+                        });
                     }
                 }
             }
         }
-        Ok(cells)
     }
 }
 
-impl Defaults {
-    /// Formats the command-line options that select these values, for help texts.
-    pub fn options(&self) -> String {
-        let list = |values: &[u32]| {
-            values
-                .iter()
-                .map(u32::to_string)
-                .collect::<Vec<_>>()
-                .join(",")
-        };
+/// Formats the command-line options that select each part of a grid, for help texts.
+pub fn describe(parts: &[Defaults]) -> String {
+    let list = |values: &[u32]| {
+        let values: Vec<String> = values.iter().map(u32::to_string).collect();
+        values.join(",")
+    };
+    let options = |part: &Defaults| {
         format!(
-            "  --servers {}\n  --nodes {}\n  --policies {}\n  --threads {}",
-            list(self.servers),
-            list(self.nodes),
-            self.policies.join(","),
-            list(&self.threads),
+            "  --workloads {} --servers {} --nodes {}\n      --policies {} --threads {}",
+            part.workload.name(),
+            list(part.servers),
+            list(part.nodes),
+            part.policies.join(","),
+            list(&part.threads),
         )
-    }
+    };
+    parts.iter().map(options).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the given values of an axis, or else its defaults, without duplicates.
-fn axis<T: Copy + PartialEq>(given: &[T], default: &[T]) -> Vec<T> {
-    unique(
-        if given.is_empty() { default } else { given }
-            .iter()
-            .copied(),
-    )
+/// Returns the given values of an axis, or else its defaults.
+fn axis<T: Copy>(given: &[T], default: &[T]) -> Vec<T> {
+    if given.is_empty() { default } else { given }.to_vec()
 }

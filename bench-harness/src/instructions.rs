@@ -78,6 +78,7 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
             threads: 1,
             workload,
             requests: REQUESTS,
+            times_systems: false,
         };
         let count = cell.count_instructions_per_request()?;
         let change = 100.0 * (count / record.instructions_per_request - 1.0);

@@ -1,5 +1,6 @@
 //! The `bench-harness` binary: measures the speed and accuracy of the engine.
 
+mod cpu_time;
 mod grid;
 mod instructions;
 mod measure;
@@ -15,7 +16,7 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 enum Command {
-    /// Record scalability curves: time per request, throughput, memory and speedup
+    /// Record scalability curves: time per request, throughput, memory, speedup and time per system
     Scale(scale::ScaleArgs),
     /// Run each cell of a grid once and print the raw measurements, for profiling and quick checks
     Speed(speed::SpeedArgs),

@@ -24,28 +24,31 @@ use sim_core::metrics::memory;
 use sim_core::util::format::{pluralize, unique};
 
 use crate::Failure;
-use crate::grid::{AxisArgs, Defaults};
+use crate::cpu_time::{MIN_CPU_SHARE, is_loaded};
+use crate::grid::{AxisArgs, Defaults, describe};
 use crate::measure::{GridCell, Measurement};
 use machine::Machine;
+use table::Status;
 
 const TABLE: &str = "scale.csv";
-const FIGURE: &str = "scale.svg";
 const MACHINE: &str = "machine.json";
 
+/// Without `--repeats`, a cell gets at least this many runs. Their median ignores one outlier.
+const MIN_REPEATS: u32 = 3;
 /// Without `--repeats`, a cell gets at most this many runs. Their median ignores two outliers.
 const MAX_REPEATS: u32 = 5;
-/// Without `--repeats`, a cell is not repeated once its runs have taken this many seconds. A long
-/// run averages out short disturbances, and the largest cells take most of the total time.
+/// Without `--repeats`, a cell gets no more than [`MIN_REPEATS`] runs once they have taken this many
+/// seconds. A long run averages out short disturbances, and the largest cells take most of the time.
 const CELL_BUDGET_S: f64 = 1.0;
-/// The default memory limit. It is fixed so that most machines measure the same cells. It also
-/// bounds the total time, because the cells that need the most memory are the slowest.
+/// The default memory limit. It is fixed so that most machines measure the same cells.
 const DEFAULT_MEMORY_MB: u32 = 4_000;
 
 #[derive(Debug, Args)]
 #[command(after_help = format!(
-    "Default grid:\n{}\n\nWith --quick:\n{}\n\nStop it at any time. The same command resumes.",
-    full_grid().options(),
-    quick_grid().options(),
+    "The default grid has several parts. An option replaces its axis in all of them.\n{}\n\n\
+     With --quick:\n{}\n\nStop it at any time. The same command resumes.",
+    describe(&full_grid()),
+    describe(&quick_grid()),
 ))]
 pub struct ScaleArgs {
     /// Use a smaller default grid, which takes about a minute
@@ -54,31 +57,53 @@ pub struct ScaleArgs {
     #[command(flatten)]
     grid: AxisArgs,
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help = format!(
-        "Runs per cell [default: {MAX_REPEATS}, or fewer once they have taken {CELL_BUDGET_S} s]"
+        "Runs per cell [default: {MAX_REPEATS}, or {MIN_REPEATS} once they have taken {CELL_BUDGET_S} s]"
     ))]
     repeats: Option<u32>,
     /// Skip and report cells that need more memory than this, or than 80% of what is available
     #[arg(long, value_name = "MB", default_value_t = DEFAULT_MEMORY_MB)]
     memory_mb: u32,
-    /// Directory for scale.csv, scale.svg, machine.json and the journal of finished runs
+    /// Directory for scale.csv, the figures, machine.json and the journal of finished runs
     #[arg(long, value_name = "DIR", default_value = "out/scalability")]
     out: PathBuf,
 }
 
-fn full_grid() -> Defaults {
-    Defaults {
-        servers: &[10, 100, 1_000, 10_000, 100_000],
-        nodes: &[1, 10, 100, 1_000],
-        policies: &["two_choices", "adaptive", "lowest_latency"],
-        threads: unique([1, machine::cores()].into_iter()),
-    }
+/// Curves over the servers with 10 nodes, and over the nodes with 1,000 servers. Gossip needs two
+/// nodes, and its long warm-up would make larger fleets take minutes.
+fn full_grid() -> [Defaults; 5] {
+    [
+        part(
+            Workload::Uniform,
+            &[10, 30, 100, 300, 1_000, 3_000, 10_000, 100_000],
+            &[10],
+        ),
+        part(Workload::Uniform, &[1_000], &[1, 10, 100, 1_000]),
+        part(Workload::Gossip, &[10, 100, 1_000, 10_000], &[10]),
+        part(Workload::Gossip, &[1_000], &[10, 100, 1_000]),
+        Defaults {
+            // In the herds of `lowest_latency`, most requests would time out.
+            policies: &["two_choices", "adaptive"],
+            ..part(Workload::Realistic, &[1_000], &[10])
+        },
+    ]
 }
 
-fn quick_grid() -> Defaults {
+fn quick_grid() -> [Defaults; 4] {
+    [
+        part(Workload::Uniform, &[10, 100, 1_000, 10_000], &[10]),
+        part(Workload::Uniform, &[1_000], &[1, 10, 100]),
+        part(Workload::Gossip, &[10, 100, 1_000], &[10]),
+        part(Workload::Gossip, &[1_000], &[10, 100]),
+    ]
+}
+
+fn part(workload: Workload, servers: &'static [u32], nodes: &'static [u32]) -> Defaults {
     Defaults {
-        servers: &[10, 100, 1_000, 10_000],
-        nodes: &[1, 10, 100],
-        ..full_grid()
+        workload,
+        servers,
+        nodes,
+        policies: &["two_choices", "adaptive", "lowest_latency"],
+        threads: unique([1, machine::cores()].into_iter()),
     }
 }
 
@@ -102,8 +127,20 @@ enum Problem {
 impl Trial {
     fn needs_run(&self, repeats: Option<u32>) -> bool {
         let wall_s: f64 = self.runs.iter().map(Measurement::wall_s).sum();
-        let is_incomplete = self.runs.len() < repeats.unwrap_or(MAX_REPEATS) as usize;
-        self.problem.is_none() && is_incomplete && (repeats.is_some() || wall_s < CELL_BUDGET_S)
+        let wanted = match repeats {
+            Some(repeats) => repeats,
+            None if wall_s < CELL_BUDGET_S => MAX_REPEATS,
+            None => MIN_REPEATS,
+        };
+        self.problem.is_none() && self.runs.len() < wanted as usize
+    }
+
+    /// Returns the median of a value over the runs that have it.
+    fn median(&self, value: fn(&Measurement) -> Option<f64>) -> Option<f64> {
+        let mut values: Vec<f64> = self.runs.iter().filter_map(value).collect();
+        values.sort_by(f64::total_cmp);
+        let last = values.len().checked_sub(1)?;
+        Some(f64::midpoint(values[last / 2], values[last.div_ceil(2)]))
     }
 
     /// Describes the problem, if there is one.
@@ -156,17 +193,14 @@ impl Store {
 /// Runs `bench-harness scale`. Exits with 1 if a run failed. Cells that do not fit in memory are
 /// reported but do not count as failures.
 pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
-    let cells = args.grid.cells(
-        &if args.quick {
-            quick_grid()
-        } else {
-            full_grid()
-        },
-        Workload::Uniform,
-    )?;
-    let planned = cells;
-    let cells = without_idle_threads(&planned)?;
+    let planned = if args.quick {
+        args.grid.cells(&quick_grid())?
+    } else {
+        args.grid.cells(&full_grid())?
+    };
+    let mut cells = without_idle_threads(&planned)?;
     let skipped = planned.iter().filter(|cell| !cells.contains(cell)).count();
+    cells.extend(system_cells(&cells));
     let table_path = args.out.join(TABLE);
     check_replaceable(&table_path, "servers,nodes,")?;
     let machine = Machine::detect();
@@ -181,15 +215,15 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     let rows = table::rows(&trials);
     write_atomically(&table_path, |out| table::write(&rows, out))?;
     anstream::println!("{}", summary::table(&rows));
-    let complete = trials.iter().filter(|trial| trial.problem.is_none());
+    let complete = rows.iter().filter(|row| row.status == Status::Ok);
     println!(
         "Measured {} of {} cells: {}",
         complete.count(),
-        trials.len(),
+        rows.len(),
         table_path.display()
     );
-    if let Some(figure) = summary::figure(&rows) {
-        let path = args.out.join(FIGURE);
+    for (name, figure) in summary::figures(&rows) {
+        let path = args.out.join(name);
         write_atomically(&path, |out| out.write_all(figure.as_bytes()))?;
         println!("Figure: {}", path.display());
     }
@@ -207,6 +241,9 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
         .any(|trial| matches!(trial.problem, Some(Problem::TooLarge { .. })))
     {
         println!("To measure larger cells, raise --memory-mb. Finished runs are reused.");
+    }
+    if let Some(warning) = describe_load(&trials, &args.out.join(JOURNAL_DIR)) {
+        eprintln!("warning: {warning}");
     }
     let has_failed = trials
         .iter()
@@ -233,6 +270,32 @@ fn without_idle_threads(cells: &[GridCell]) -> Result<Vec<GridCell>, Failure> {
         }
     }
     Ok(distinct)
+}
+
+/// Returns the cells whose systems are timed: those of the first policy on one thread. They get runs
+/// of their own, so that the stopwatch affects no other measurement.
+fn system_cells(cells: &[GridCell]) -> Vec<GridCell> {
+    let is_timed = |cell: &&GridCell| cell.threads == 1 && cell.policy == cells[0].policy;
+    let timed = cells.iter().filter(is_timed);
+    timed.map(GridCell::with_system_times).collect()
+}
+
+/// Returns a warning if other work has slowed the median run of any cell.
+fn describe_load(trials: &[Trial], journal: &Path) -> Option<String> {
+    let shares = trials
+        .iter()
+        .filter_map(|trial| trial.median(|run| run.cpu_share));
+    let lowest = shares.reduce(f64::min)?;
+    is_loaded(lowest).then(|| {
+        format!(
+            "the machine was loaded, so times are too long. A cell got {:.0}% of the CPU time that \
+             it could use; the limit is {:.0}% (see the column cpu_share). Stop other programs, \
+             delete {}, and measure again.",
+            (100.0 * lowest).floor(),
+            100.0 * MIN_CPU_SHARE,
+            journal.display()
+        )
+    })
 }
 
 /// Gives each cell its earlier runs, and marks the cells that do not fit in memory.
@@ -326,6 +389,7 @@ mod tests {
                 threads,
                 workload: Workload::Uniform,
                 requests,
+                times_systems: false,
             },
             estimated_bytes: 5_000_000,
             runs: ns_per_request.iter().map(run).collect(),
@@ -337,8 +401,8 @@ mod tests {
     fn the_quick_grid_is_a_part_of_the_full_grid() {
         let command = ScaleArgs::augment_args(clap::Command::new("scale"));
         let args = ScaleArgs::from_arg_matches(&command.get_matches_from(["scale"])).unwrap();
-        let [quick, full] = [quick_grid(), full_grid()]
-            .map(|grid| args.grid.cells(&grid, Workload::Uniform).unwrap());
+        let quick = args.grid.cells(&quick_grid()).unwrap();
+        let full = args.grid.cells(&full_grid()).unwrap();
         assert!(quick.len() < full.len() && quick.iter().all(|cell| full.contains(cell)));
     }
 
@@ -352,13 +416,29 @@ mod tests {
     }
 
     #[test]
+    fn the_warning_on_load_ignores_one_slow_run_of_three() {
+        let warning = |shares: [f64; 3]| {
+            let mut trials = [trial(10, 1, &[1.0]), trial(20, 1, &[1.0; 3])];
+            trials[0].runs[0].cpu_share = Some(1.0);
+            for (run, share) in trials[1].runs.iter_mut().zip(shares) {
+                run.cpu_share = Some(share);
+            }
+            describe_load(&trials, Path::new("journal"))
+        };
+        assert_eq!(warning([0.25, 1.0, 1.0]), None);
+        assert!(warning([0.25, 1.0, 0.5]).unwrap().contains("got 50%"));
+    }
+
+    #[test]
     fn slow_cells_get_fewer_runs_unless_repeats_are_given() {
         for (ns_per_request, repeats, needs_run) in [
             (&[1.0; 4][..], None, true),
             (&[1.0; 5], None, false),
-            (&[500.0, 499.0], None, true),
-            (&[500.0, 500.0], None, false),
-            (&[500.0, 500.0], Some(3), true),
+            (&[250.0, 250.0, 499.0], None, true),
+            (&[250.0, 250.0, 500.0], None, false),
+            (&[9_000.0; 2], None, true),
+            (&[9_000.0; 3], Some(4), true),
+            (&[9_000.0], Some(1), false),
             (&[1.0; 3], Some(3), false),
         ] {
             let trial = trial(10, 1, ns_per_request);

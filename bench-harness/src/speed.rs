@@ -12,16 +12,16 @@ use clap::Args;
 use lbsim_runner::error::io_error;
 
 use crate::Failure;
-use crate::grid::{AxisArgs, Defaults};
+use crate::grid::{AxisArgs, Defaults, describe};
 
 #[derive(Debug, Args)]
-#[command(after_help = format!("Default grid:\n{}", default_grid().options()))]
+#[command(after_help = format!("Default grid:\n{}", describe(&[default_grid()])))]
 pub struct SpeedArgs {
     #[command(flatten)]
     grid: AxisArgs,
-    /// The servers and the traffic
-    #[arg(long, value_enum, default_value_t)]
-    workload: Workload,
+    /// Also time each core system, which slows the run a little
+    #[arg(long, conflicts_with = "instructions")]
+    systems: bool,
     /// Also count instructions with valgrind; about fifty times slower
     #[arg(long)]
     instructions: bool,
@@ -32,6 +32,7 @@ pub struct SpeedArgs {
 
 fn default_grid() -> Defaults {
     Defaults {
+        workload: Workload::Uniform,
         servers: &[10, 100, 1_000, 10_000],
         nodes: &[1, 8, 100],
         policies: &["two_choices", "lowest_latency", "random"],
@@ -41,14 +42,15 @@ fn default_grid() -> Defaults {
 
 /// Runs `bench-harness speed`.
 pub fn run(args: &SpeedArgs) -> Result<(), Failure> {
-    let cells = args.grid.cells(&default_grid(), args.workload)?;
+    let cells = args.grid.cells(&[default_grid()])?;
     let is_single = cells.len() == 1;
     let out: Box<dyn Write> = match &args.out {
         Some(file) => Box::new(File::create(file).map_err(io_error("write", file))?),
         None => Box::new(io::stdout()),
     };
     let mut table = csv::Writer::from_writer(out);
-    for cell in cells {
+    for mut cell in cells {
+        cell.times_systems = args.systems;
         let mut row = if is_single {
             cell.measure()?
         } else {

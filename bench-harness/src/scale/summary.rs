@@ -1,5 +1,6 @@
-//! The table and the figure with which `bench-harness scale` ends.
+//! The table and the figures with which `bench-harness scale` ends.
 
+use bench_harness::bench_workload::Workload;
 use lbsim_report::figure::curves::{CurvePoint, Curves};
 use lbsim_report::format::number::count;
 use lbsim_report::format::table::Table;
@@ -7,9 +8,10 @@ use sim_core::util::format::{pluralize, unique};
 
 use super::table::Row;
 
-/// The fleet and the threads of a cell, which all policies share.
+/// The workload, the fleet and the threads of a cell, which all policies share.
 #[derive(Clone, Copy, PartialEq)]
 struct Setup {
+    workload: Workload,
     servers: u32,
     nodes: u32,
     threads: u32,
@@ -18,6 +20,7 @@ struct Setup {
 impl Setup {
     const fn of(row: &Row<'_>) -> Self {
         Self {
+            workload: row.workload,
             servers: row.servers,
             nodes: row.nodes,
             threads: row.threads,
@@ -28,8 +31,8 @@ impl Setup {
 /// Formats the time per request, with one row per setup and one column per policy.
 pub fn table(rows: &[Row<'_>]) -> String {
     let policies = unique(rows.iter().map(|row| row.policy));
-    let header = ["SERVERS", "NODES", "THREADS"].iter().chain(&policies);
-    let mut table = Table::new(header).numbers(..);
+    let header = ["WORKLOAD", "SERVERS", "NODES", "THREADS"];
+    let mut table = Table::new(header.iter().chain(&policies)).numbers(1..);
     for setup in unique(rows.iter().map(Setup::of)) {
         let time = |policy: &&str| {
             let is_cell = |row: &&Row<'_>| Setup::of(row) == setup && row.policy == *policy;
@@ -38,7 +41,8 @@ pub fn table(rows: &[Row<'_>]) -> String {
                 .map_or_else(String::new, format_time)
         };
         let sizes = [setup.servers, setup.nodes, setup.threads].map(|it| count(it.into()));
-        table.push(sizes.into_iter().chain(policies.iter().map(time)));
+        let labels = [setup.workload.name()].into_iter().chain(sizes);
+        table.push(labels.chain(policies.iter().map(time)));
     }
     let has_speedup = rows
         .iter()
@@ -61,25 +65,52 @@ fn format_time(row: &Row<'_>) -> String {
     }
 }
 
-/// Draws the time per request on the fewest threads as an SVG document, with one plot per number of
-/// nodes. Returns `None` if none of those cells was measured.
-pub fn figure(rows: &[Row<'_>]) -> Option<String> {
-    let threads = rows.iter().map(|row| row.threads).min()?;
-    let rows = rows.iter().filter(|row| row.threads == threads);
-    let points = rows.filter_map(|row| {
-        Some(CurvePoint {
-            plot: pluralize(row.nodes.into(), "node"),
-            line: row.policy,
-            x: row.servers.into(),
-            y: row.ns_per_request?,
-        })
+/// Returns the file names and the SVG documents of the curves over the servers and over the nodes.
+pub fn figures(rows: &[Row<'_>]) -> Vec<(&'static str, String)> {
+    let by_servers = figure(rows, "servers", |row| {
+        (row.servers, pluralize(row.nodes.into(), "node"))
     });
+    let by_nodes = figure(rows, "nodes", |row| {
+        (row.nodes, pluralize(row.servers.into(), "server"))
+    });
+    let figures = [("by_servers.svg", by_servers), ("by_nodes.svg", by_nodes)].into_iter();
+    figures
+        .filter_map(|(name, svg)| Some((name, svg?)))
+        .collect()
+}
+
+/// Draws the time per request on the fewest threads. `locate` returns the position of a row on the
+/// horizontal axis, and the size that its plot holds constant. Returns `None` if no plot has a curve.
+fn figure(
+    rows: &[Row<'_>],
+    x_title: &str,
+    locate: fn(&Row<'_>) -> (u32, String),
+) -> Option<String> {
+    let threads = rows.iter().map(|row| row.threads).min()?;
+    let mut points = Vec::new();
+    for row in rows.iter().filter(|row| row.threads == threads) {
+        let (x, constant) = locate(row);
+        let is_neighbor = |other: &Row<'_>| {
+            let (other_x, other_constant) = locate(other);
+            other.workload == row.workload && other_constant == constant && other_x != x
+        };
+        if let Some(y) = row.ns_per_request
+            && rows.iter().any(is_neighbor)
+        {
+            points.push(CurvePoint {
+                plot: format!("{}, {constant}", row.workload.name()),
+                line: row.policy,
+                x: x.into(),
+                y,
+            });
+        }
+    }
     let threads = pluralize(threads.into(), "thread");
     let curves = Curves {
         title: "Time to simulate a request",
-        x_title: "servers",
+        x_title,
         y_title: "time per request (ns)",
-        points: points.collect(),
+        points,
         caption: vec![format!("Medians of the wall time on {threads}.")],
     };
     curves.draw()
@@ -102,11 +133,22 @@ mod tests {
         let lines = text.lines().skip(2);
         let cells: Vec<Vec<&str>> = lines.map(|it| it.split_whitespace().collect()).collect();
         let expected = [
-            &["5,000", "1", "1", "1,700"][..],
-            &["5,000", "1", "2", "(1.7x)", "1,000"],
-            &["9,000", "1", "1", "-"],
+            &["uniform", "5,000", "1", "1", "1,700"][..],
+            &["uniform", "5,000", "1", "2", "(1.7x)", "1,000"],
+            &["uniform", "9,000", "1", "1", "-"],
         ];
         assert_eq!(cells, expected);
-        assert!(figure(&rows(&trials)).is_some() && figure(&rows(&trials[2..])).is_none());
+    }
+
+    #[test]
+    fn a_figure_has_the_plots_with_more_than_one_size() {
+        let mut trials = [10, 20, 20].map(|servers| trial(servers, 1, &[100.0]));
+        trials[2].cell.nodes = 4;
+        let [(_, by_servers), (_, by_nodes)] = &figures(&rows(&trials))[..] else {
+            panic!("expected two figures");
+        };
+        assert!(by_servers.contains("uniform, 1 node") && !by_servers.contains("4 nodes"));
+        assert!(by_nodes.contains("uniform, 20 servers") && !by_nodes.contains("10 servers"));
+        assert!(figures(&rows(&trials[..1])).is_empty());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use bench_harness::bench_workload::Workload;
 use serde::Serialize;
 
 use super::{Problem, Trial, megabytes};
@@ -14,7 +15,8 @@ pub struct Row<'a> {
     pub nodes: u32,
     pub policy: &'a str,
     pub threads: u32,
-    status: Status,
+    pub workload: Workload,
+    pub status: Status,
     repeats: usize,
     requests: Option<u64>,
     pub ns_per_request: Option<f64>,
@@ -22,23 +24,31 @@ pub struct Row<'a> {
     ns_per_request_max: Option<f64>,
     requests_per_s: Option<f64>,
     pub speedup: Option<f64>,
+    cpu_share: Option<f64>,
     setup_ms: Option<f64>,
     peak_memory_mb: Option<f64>,
     estimated_memory_mb: f64,
+    heartbeat_ns_per_request: Option<f64>,
+    merge_ns_per_request: Option<f64>,
+    gossip_ns_per_request: Option<f64>,
+    completion_ns_per_request: Option<f64>,
+    selection_ns_per_request: Option<f64>,
     note: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Status {
+pub enum Status {
     Ok,
     TooLarge,
     Failed,
 }
 
-/// Returns one row per trial, including the trials that could not be measured.
+/// Returns one row per trial, including the trials that could not be measured. A trial that times
+/// the systems adds its times to the row of the same cell without a stopwatch.
 pub fn rows(trials: &[Trial]) -> Vec<Row<'_>> {
-    trials.iter().map(|trial| row(trial, trials)).collect()
+    let plain = trials.iter().filter(|trial| !trial.cell.times_systems);
+    plain.map(|trial| row(trial, trials)).collect()
 }
 
 /// Writes the rows as CSV.
@@ -53,14 +63,16 @@ pub fn write(rows: &[Row<'_>], out: impl Write) -> io::Result<()> {
 fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
     let Trial { cell, runs, .. } = trial;
     let times = || runs.iter().map(|run| run.ns_per_request);
-    let median_ns = |runs: &[Measurement]| median(runs.iter().map(|run| run.ns_per_request));
-    let ns_per_request = median_ns(runs);
+    let median_ns = |trial: &Trial| trial.median(|run| Some(run.ns_per_request));
+    let ns_per_request = median_ns(trial);
+    let find = |cell: GridCell| all.iter().find(|other| other.cell == cell);
     let on_one_thread = GridCell {
         threads: 1,
         ..cell.clone()
     };
-    let baseline = all.iter().find(|other| other.cell == on_one_thread);
-    let baseline_ns = baseline.and_then(|baseline| median_ns(&baseline.runs));
+    let baseline_ns = find(on_one_thread).and_then(median_ns);
+    let timed = find(cell.with_system_times());
+    let system_ns = |time: fn(&Measurement) -> Option<f64>| timed?.median(time).map(round);
     let peak_memory_mb = runs
         .iter()
         .filter_map(|run| run.peak_memory_mb)
@@ -70,6 +82,7 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
         nodes: cell.nodes,
         policy: &cell.policy,
         threads: cell.threads,
+        workload: cell.workload,
         status: match trial.problem {
             None => Status::Ok,
             Some(Problem::TooLarge { .. }) => Status::TooLarge,
@@ -84,18 +97,17 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
         speedup: baseline_ns
             .zip(ns_per_request)
             .map(|(baseline_ns, ns)| round(baseline_ns / ns)),
-        setup_ms: median(runs.iter().map(|run| run.setup_ms)).map(round),
+        cpu_share: trial.median(|run| run.cpu_share).map(round),
+        setup_ms: trial.median(|run| Some(run.setup_ms)).map(round),
         peak_memory_mb: peak_memory_mb.map(round),
         estimated_memory_mb: round(megabytes(trial.estimated_bytes)),
+        heartbeat_ns_per_request: system_ns(|run| run.heartbeat_ns_per_request),
+        merge_ns_per_request: system_ns(|run| run.merge_ns_per_request),
+        gossip_ns_per_request: system_ns(|run| run.gossip_ns_per_request),
+        completion_ns_per_request: system_ns(|run| run.completion_ns_per_request),
+        selection_ns_per_request: system_ns(|run| run.selection_ns_per_request),
         note: trial.note(),
     }
-}
-
-fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    let last = values.len().checked_sub(1)?;
-    Some(f64::midpoint(values[last / 2], values[last.div_ceil(2)]))
 }
 
 /// Rounds to two decimals. Further digits of a wall-clock measurement are noise.
@@ -113,7 +125,13 @@ mod tests {
         let too_large = Some(Problem::TooLarge {
             limit_bytes: 4_000_000,
         });
+        let mut timed = trial(10, 1, &[5_000.0; 3]);
+        timed.cell.times_systems = true;
+        for (run, ns) in timed.runs.iter_mut().zip([9.0, 1.0, 2.0]) {
+            run.merge_ns_per_request = Some(ns);
+        }
         let trials = [
+            timed,
             trial(10, 2, &[90.0, 70.0]),
             trial(10, 1, &[900.0, 100.0, 125.0]),
             trial(20, 2, &[50.0]),
@@ -130,11 +148,12 @@ mod tests {
         write(&rows(&trials), &mut text).unwrap();
         let text = String::from_utf8(text).unwrap();
         let expected = [
-            "10,1,random,2,ok,2,1000000,80.0,70.0,90.0,12500000.0,1.56,0.0,,5.0,",
-            "10,1,random,1,ok,3,1000000,125.0,100.0,900.0,8000000.0,1.0,0.0,,5.0,",
-            "20,1,random,2,ok,1,1000000,50.0,50.0,50.0,20000000.0,,0.0,,5.0,",
-            "20,1,random,1,too_large,0,,,,,,,,,5.0,needs about 5 MB of memory; the limit is 4 MB",
-            "30,1,random,1,failed,0,,,,,,,,,5.0,killed; by us",
+            "10,1,random,2,uniform,ok,2,1000000,80.0,70.0,90.0,12500000.0,1.56,,0.0,,5.0,,,,,,",
+            "10,1,random,1,uniform,ok,3,1000000,125.0,100.0,900.0,8000000.0,1.0,,0.0,,5.0,,2.0,,,,",
+            "20,1,random,2,uniform,ok,1,1000000,50.0,50.0,50.0,20000000.0,,,0.0,,5.0,,,,,,",
+            "20,1,random,1,uniform,too_large,0,,,,,,,,,,5.0,,,,,,\
+             needs about 5 MB of memory; the limit is 4 MB",
+            "30,1,random,1,uniform,failed,0,,,,,,,,,,5.0,,,,,,killed; by us",
         ];
         assert_eq!(text.lines().skip(1).collect::<Vec<_>>(), expected);
     }

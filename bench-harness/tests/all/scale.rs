@@ -10,7 +10,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const TINY_GRID: &str = "--servers 10,20 --nodes 2 --policies two_choices,random --threads 1,2";
+const TINY_GRID: &str =
+    "--workloads gossip --servers 10,20 --nodes 2 --policies two_choices,random --threads 1,2";
 
 type Row = BTreeMap<String, String>;
 
@@ -78,10 +79,10 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
         2,
         "{stderr}"
     );
-    for text in ["two_choices", "scale.svg", "Skipped 4 cells"] {
+    for text in ["two_choices", "by_servers.svg", "Skipped 4 cells"] {
         assert!(stdout.contains(text), "{stdout}");
     }
-    let figure = fs::read_to_string(out.path().join("scale.svg")).unwrap();
+    let figure = fs::read_to_string(out.path().join("by_servers.svg")).unwrap();
     assert!(figure.contains(">two_choices<"), "{figure}");
     let rows = read_rows(out.path());
     assert_eq!(rows.len(), 4);
@@ -95,6 +96,16 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
                 .unwrap_or_else(|| panic!("scale.csv has no column {name}"));
             let is_valid = match kind.as_str() {
                 _ if name == "peak_memory_mb" && !cfg!(target_os = "linux") => value.is_empty(),
+                // It depends on the kernel and on the load.
+                _ if name == "cpu_share" => {
+                    value.is_empty()
+                        || value
+                            .parse()
+                            .is_ok_and(|share| (0.0..=1.0).contains(&share))
+                }
+                _ if name.ends_with("_ns_per_request") && row["policy"] != "two_choices" => {
+                    value.is_empty()
+                }
                 "Int64" => value.parse::<i64>().is_ok_and(|number| number > 0),
                 "Float64" => value.parse::<f64>().is_ok_and(|number| number > 0.0),
                 "String" => true,
@@ -141,21 +152,21 @@ fn scale_resumes_after_it_was_killed() {
 
     let (code, _, stderr) = scale(out.path(), &format!("{TINY_GRID} --repeats 1"));
     assert!(
-        code == 0 && stderr.contains("Resuming with 4 finished runs"),
+        code == 0 && stderr.contains("Resuming with 6 finished runs"),
         "{stderr}"
     );
     assert!(!stderr.contains("Round"), "{stderr}");
 
     let larger = format!("{TINY_GRID} --servers 30 --repeats 1");
     let (_, _, stderr) = scale(out.path(), &larger);
-    assert!(stderr.contains(": 2 runs"), "only the new cells: {stderr}");
+    assert!(stderr.contains(": 3 runs"), "only the new cells: {stderr}");
     assert_eq!(read_rows(out.path()).len(), 6);
 }
 
 #[test]
 fn scale_reports_cells_that_do_not_fit_in_memory() {
     let out = tempfile::tempdir().unwrap();
-    let grid = "--servers 10,1000000 --nodes 1 --policies random --threads 1 --memory-mb 100";
+    let grid = "--workloads uniform --servers 10,1000000 --nodes 1 --policies random --threads 1 --memory-mb 100";
     let (code, stdout, _) = scale(out.path(), grid);
     assert_eq!(code, 0);
     assert!(stdout.contains("Measured 1 of 2 cells"), "{stdout}");
@@ -179,7 +190,7 @@ fn scale_rejects_a_bad_grid_before_it_measures() {
         ("--policies random,fastest", "unknown policy `fastest`"),
         (
             "--servers 10 --policies random,ring_hash",
-            "cannot simulate 10 servers, 1 node, ring_hash",
+            "cannot simulate 10 servers, 10 nodes, ring_hash",
         ),
         ("--nodes 0", "invalid value '0'"),
     ] {

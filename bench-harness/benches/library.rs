@@ -1,24 +1,18 @@
-//! The cost of one request to a `Balancer`: a `pick`, and the `finish` of an earlier request.
+//! The cost of one request to a `Balancer` of `lbsim-adaptive`: a `pick`, and the `finish`
+//! of an earlier request.
 //!
 //! Time is simulated. Each server has two requests in flight on average.
-//!
-//! ```text
-//! cargo bench -p lbsim-adaptive
-//! ```
-
-#![expect(
-    clippy::disallowed_types,
-    reason = "speed is measured against the wall clock"
-)]
 
 use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
+use criterion::{BenchmarkId, Criterion};
 use lbsim_adaptive::{Balancer, LoadReport, Outcome, Ticket};
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64Mcg;
+
+use crate::curve_group;
 
 const SERVERS: [u32; 4] = [16, 100, 1_000, 10_000];
 const THREADS: [u64; 4] = [1, 2, 4, 8];
@@ -74,12 +68,17 @@ impl Client {
     }
 }
 
-fn by_servers(c: &mut Criterion) {
+pub fn run(criterion: &mut Criterion) {
+    by_servers(criterion);
+    by_threads(criterion);
+}
+
+fn by_servers(criterion: &mut Criterion) {
+    let mut group = curve_group(criterion, "library_by_servers");
     for (name, has_reports) in [("without_reports", false), ("with_reports", true)] {
-        let mut group = c.benchmark_group(name);
         for servers in SERVERS {
             let mut client = None;
-            group.bench_function(BenchmarkId::from_parameter(servers), |b| {
+            group.bench_function(BenchmarkId::new(name, servers), |b| {
                 let client = client.get_or_insert_with(|| Client::new(servers, has_reports));
                 b.iter(|| client.replace_request());
             });
@@ -89,8 +88,8 @@ fn by_servers(c: &mut Criterion) {
 
 /// Threads share one balancer of 100 servers in a `Mutex`, and do nothing else. This is the worst
 /// case for the lock. The result is the wall time per request of all threads together.
-fn by_threads(c: &mut Criterion) {
-    let mut group = c.benchmark_group("threads");
+fn by_threads(criterion: &mut Criterion) {
+    let mut group = curve_group(criterion, "library_by_threads");
     let client = Mutex::new(Client::new(100, false));
     for threads in THREADS {
         let run = |requests: u64| {
@@ -111,6 +110,3 @@ fn by_threads(c: &mut Criterion) {
         });
     }
 }
-
-criterion_group!(benches, by_servers, by_threads);
-criterion_main!(benches);
