@@ -19,8 +19,6 @@ const REPLICATIONS: u32 = 20;
 /// Two means disagree if they are further apart than this many standard errors. Chance does that in
 /// under 1% of the comparisons.
 const MAX_STANDARD_ERRORS: f64 = 3.0;
-/// Unless the check is complete, one in this many rows is simulated.
-const SAMPLE_STEP: usize = 8;
 
 /// A TOML file. `data/calibration/README.md` describes its keys.
 #[derive(Deserialize)]
@@ -40,6 +38,8 @@ struct Row {
     metrics: Option<Vec<String>>,
     lbsim: Value,
     otherwise: Option<String>,
+    #[serde(default)]
+    always: bool,
 }
 
 /// A row of a CSV file.
@@ -125,8 +125,7 @@ fn check_recording(name: &str) {
         format!("|---|{}", "--:|".repeat(file.header.len() - 1)),
     ];
     let mut unexpected = Vec::new();
-    let step = if is_complete() { 1 } else { SAMPLE_STEP };
-    for row in file.rows.iter().step_by(step) {
+    for row in file.rows.iter().filter(|row| row.always || is_complete()) {
         let comparisons = compare(&file, row, &measurements);
         let mut cells = vec![
             row.title.clone(),
