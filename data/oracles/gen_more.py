@@ -221,13 +221,13 @@ with open(os.path.join(here, "small_fleets.csv")) as f:
     shortest = {row["case_id"]: (float(row["mean_sojourn"]), float(row["sojourn_p99"])) for row in csv.DictReader(f)}
 rows = []
 for row in [
-    ("random", 10, 1, 0.7, 10, 20, "", 150), ("random", 10, 1, 0.7, 60, 20, "", 150), ("random", 4, 12, 0.7, 60, 20, "", 100),
-    ("random", 4, 12, 0.95, 60, 20, "", 100), ("random", 10, 1, 0.95, 10, 20, "", 150),
-    ("random", 10, 1, 0.95, 60, 300, "warmup = '2s'", 70), ("random", 10, 1, 0.95, 60, 20, "", 150),
-    ("least_connections", 4, 1, 0.7, 1000, 2000, "", 150), ("least_connections", 3, 1, 0.9, 1000, 500, "", 150),
-    ("least_connections", 3, 1, 0.9, 1000, 2000, "", 150), ("least_connections", 3, 1, 0.9, 1000, 10000, "", 150),
+    ("random", 10, 1, 0.7, 10, 20, 2, 150), ("random", 10, 1, 0.7, 60, 20, 2, 150), ("random", 4, 12, 0.7, 60, 20, 2, 100),
+    ("random", 4, 12, 0.95, 60, 20, 2, 100), ("random", 10, 1, 0.95, 10, 20, 2, 150),
+    ("random", 10, 1, 0.95, 60, 300, 2, 70), ("random", 10, 1, 0.95, 60, 20, 2, 150),
+    ("least_connections", 4, 1, 0.7, 1000, 2000, 200, 150), ("least_connections", 3, 1, 0.9, 1000, 500, 50, 150),
+    ("least_connections", 3, 1, 0.9, 1000, 2000, 200, 150), ("least_connections", 3, 1, 0.9, 1000, 10000, 1000, 150),
 ]:
     policy, n, c, rho, service_ms = row[:5]
     exact = mmc_sojourn(c, rho) if policy == "random" else shortest[f"small-jsq-n{n}-l{rho}"]
     rows.append([*row, *(f"{service_ms * x + 1:.6g}" for x in exact)])
-write("coverage.csv", "policy servers concurrency load service_ms duration_s setting seeds mean_ms p99_ms".split(), rows)
+write("coverage.csv", "policy servers concurrency load service_ms duration_s warmup_s seeds mean_ms p99_ms".split(), rows)

@@ -34,7 +34,7 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
     for coverage in fleets {
         let fleet = &coverage.fleet;
         let title = format!(
-            "{} {}, {} x {} workers, {} ms, {} load, {} s {}",
+            "{} {}, {} x {} workers, {} ms, {} load, {} s, warm-up {} s",
             outcome(coverage.passes()),
             fleet.policy,
             fleet.servers,
@@ -42,9 +42,9 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
             fleet.service_ms,
             percentage(fleet.load),
             fleet.duration_s,
-            fleet.setting
+            fleet.warmup_s
         );
-        table.push_line(title.trim_end());
+        table.push_line(&title);
         for (i, metric) in ["  mean", "  p99"].into_iter().enumerate() {
             let [covered, marked, either] =
                 [coverage.covered[i], coverage.marked, coverage.right[i]].map(percentage);
