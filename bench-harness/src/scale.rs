@@ -17,7 +17,7 @@ use clap::{Args, value_parser};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_runner::digest::{digest, file_digest};
 use lbsim_runner::execute::Executor;
-use lbsim_runner::files::{self, check_replaceable, write_atomically};
+use lbsim_runner::files::{check_replaceable, write_atomically};
 use lbsim_runner::journal::{self, JOURNAL_DIR, Journal};
 use sim_core::engine::simulation::Simulation;
 use sim_core::metrics::memory;
@@ -172,7 +172,7 @@ impl Store {
     fn open(directory: &Path, machine: &Machine) -> Result<Self, Failure> {
         let origin = format!("{} {machine:?}", file_digest(&std::env::current_exe()?)?);
         let mut earlier_runs = BTreeMap::new();
-        for file in files::list(&directory.join(JOURNAL_DIR))? {
+        for file in journal::list(directory)? {
             journal::read(&file, |key, value| {
                 earlier_runs.extend(serde_json::from_str(value).map(|run| (key.to_owned(), run)));
             })?;

@@ -12,8 +12,7 @@ use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_report::describe::assertions::describe;
 use lbsim_report::format::join_with_and;
 use lbsim_runner::files;
-use lbsim_runner::journal::JOURNAL_DIR;
-use lbsim_runner::results_dir::Access;
+use lbsim_runner::results_dir::{self, Access};
 use lbsim_runner::simulate::Shard;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
@@ -43,7 +42,7 @@ impl RunArgs {
             Err(error.with_help(help).into())
         };
         let mut paths = self.shared.files.iter();
-        if paths.any(|path| is_results_directory(path) && path.join(JOURNAL_DIR).exists()) {
+        if paths.any(|path| is_results_directory(path) && results_dir::has_manifest(path)) {
             return reject("this is a directory of results", "`lbsim sweep` shows them");
         }
         let planned = self.shared.load(custom)?;
