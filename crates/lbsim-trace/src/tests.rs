@@ -7,7 +7,6 @@ use std::io::Write;
 use proptest::prelude::*;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
-use super::order::stream_requests;
 use super::*;
 
 fn open(path: &Path) -> io::Result<Source> {
@@ -39,7 +38,8 @@ struct Read {
     /// Arrival times.
     times: Vec<Nanos>,
     error: Option<String>,
-    skipped: SkippedLines,
+    /// `None` if the file has no summary.
+    skipped: Option<SkippedLines>,
 }
 
 /// Reads up to `limit` requests, or up to the first error.
@@ -56,11 +56,11 @@ fn read(bytes: &[u8], config: &TraceConfig, limit: usize) -> Read {
         }
         Ok(())
     });
-    let skipped = traces.skipped().pop().unwrap_or_default();
+    let summary = traces.summarize(file.path(), config);
     Read {
         times,
         error: done.err().map(|error| error.to_string()),
-        skipped,
+        skipped: summary.ok().map(|summary| summary.skipped),
     }
 }
 
@@ -111,12 +111,19 @@ fn bad_lines_are_reported_and_skipped() {
             error,
             skipped,
         } = read(text.as_bytes(), &csv(), usize::MAX);
+        let skipped = skipped.expect(rows);
         assert_eq!(
-            (times.len(), error, skipped.bad_lines),
+            (times.len(), error, skipped.bad_count()),
             (good, None, 1),
             "{rows}"
         );
-        assert!(skipped.first_bad_lines[0].contains(message), "{skipped}");
+        let BadLines {
+            reason, first_line, ..
+        } = &skipped.bad_lines[0];
+        assert!(
+            format!("shop.csv:{first_line}: {reason}").contains(message),
+            "{skipped:?}"
+        );
         let strict = TraceConfig {
             bad_lines_max: 0.01,
             ..csv()
@@ -146,8 +153,9 @@ fn joined_logs_are_replayed_in_order_of_time() {
             (requests, 2 * requests, None)
         );
         assert!(joined.times.is_sorted(), "{log}: {:?}", joined.times);
+        let skipped = joined.skipped.expect(log);
         assert_eq!(
-            (joined.skipped.lines, joined.skipped.skipped_count()),
+            (skipped.lines, skipped.skipped_count()),
             (2 * requests as u64, 0)
         );
         // Whole-second timestamps are spread differently in the second copy.
@@ -181,8 +189,8 @@ fn a_sorted_table_is_streamed() {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(text.as_bytes()).expect("written");
         let traces = Traces::new(open);
-        let sorted = traces.sorted(&traces.file(file.path(), detected()));
-        assert!(sorted.expect("readable").is_none(), "{header}");
+        let scan = traces.scan(&traces.file(file.path(), detected()));
+        assert!(scan.expect("readable").sorted.is_none(), "{header}");
         let mut times = read(text.as_bytes(), &detected(), usize::MAX).times;
         times.dedup();
         assert_eq!(times.len(), 100, "{header}");
@@ -200,18 +208,56 @@ fn late_lines_of_a_stream_are_reported() {
         open,
         path,
         config: csv(),
-        report: reader::SkippedByFile::default(),
     };
-    let mut next = stream_requests(file.read().expect("a trace"));
-    assert_eq!(
-        std::iter::from_fn(move || next().expect("readable")).count(),
-        2
-    );
-    let report = file.report.lock().expect("whole")["shop.csv"].to_string();
-    assert!(
-        report.contains("shop.csv:3: the line is 1000000000 ns older than an earlier one"),
-        "{report}"
-    );
+    let mut requests = Requests::new(&file, None).expect("a trace");
+    let next = || requests.next().expect("readable");
+    assert_eq!(std::iter::from_fn(next).count(), 2);
+    let Requests::Streamed { reader, .. } = requests else {
+        panic!("it is not sorted in memory");
+    };
+    let expected = BadLines {
+        reason: BadLine::OutOfOrder { late_ns: SECOND },
+        first_line: 3,
+        count: 1,
+    };
+    assert_eq!(reader.skipped.bad_lines, [expected]);
+}
+
+/// The comma is beyond the lines from which the format is detected, and all bad lines are allowed.
+#[test]
+fn one_comma_in_a_time_refuses_the_file() {
+    for first_s in [0, 5] {
+        let rows: String = (1..2_000).map(|s| s.to_string() + ",1,a\n").collect();
+        let text = format!("at,work,user\n{first_s},1,a\n{rows}2000,\"1,234\",a\n");
+        for window_ns in [None, Some((0, 2 * SECOND))] {
+            let config = TraceConfig { window_ns, ..csv() };
+            let error = read(text.as_bytes(), &config, 1).error.expect("refused");
+            assert!(
+                error.starts_with("shop.csv:2002: the time in field `work` has a comma"),
+                "{error}"
+            );
+            assert!(
+                error.contains("decimal point") && !error.contains("234"),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_summary_has_the_skipped_lines_of_the_whole_file() {
+    for first_s in [0, 5] {
+        let text = format!("at,work,user\n{first_s}.0,1,a\n1,1,a\n9,1,a\nx,1,a\n# end\ny,1,a\n");
+        for window_ns in [None, Some((0, 2 * SECOND))] {
+            let config = TraceConfig { window_ns, ..csv() };
+            let skipped = read(text.as_bytes(), &config, 1).skipped.expect("readable");
+            assert_eq!(
+                (skipped.lines, skipped.bad_count(), skipped.other_lines),
+                (6, 2, 1)
+            );
+            assert_eq!(skipped.bad_lines.len(), 1);
+        }
+    }
 }
 
 #[test]
@@ -255,19 +301,17 @@ fn unusable_files_are_rejected() {
         bad_lines_max: 0.01,
         ..csv()
     };
-    let skipped = read(hopeless.as_bytes(), &strict, usize::MAX).skipped;
-    assert_eq!((skipped.lines, skipped.first_bad_lines.len()), (11, 1));
-    assert!(
-        skipped.to_string().ends_with("(11 affected lines)"),
-        "{skipped}"
-    );
+    let error = read(hopeless.as_bytes(), &strict, usize::MAX)
+        .error
+        .expect("refused");
+    assert!(error.contains("11 of the 11 lines"), "{error}");
     let window = TraceConfig {
         window_ns: Some((SECOND, 2 * SECOND)),
         ..csv()
     };
     for (text, config, message) in [
         (
-            "when,work\n",
+            "when,work\n1,1\n",
             csv(),
             "shop.csv: the first lines have no field `at`",
         ),
@@ -304,7 +348,8 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
         endless.times,
         quarters.map(|quarters: u64| quarters * SECOND / 4)
     );
-    assert_eq!(endless.skipped.bad_lines, 1, "only the first pass counts");
+    let skipped = endless.skipped.expect("readable");
+    assert_eq!(skipped.bad_count(), 1, "only the first pass counts");
     (config.window_ns, config.scale_rate) = (Some((SECOND, 4 * SECOND)), 1.0);
     assert_eq!(
         read(text, &config, 5).times,
@@ -413,8 +458,7 @@ proptest! {
         config.repeat = repeat;
         let read = read(&bytes, &config, 200);
         prop_assert!(read.times.is_sorted(), "{:?}", read.times);
-        if !repeat && !window && read.error.is_none() && read.times.len() < 200 {
-            let skipped = read.skipped;
+        if !repeat && !window && read.error.is_none() && read.times.len() < 200 && let Some(skipped) = read.skipped {
             prop_assert_eq!(skipped.lines, read.times.len() as u64 + skipped.skipped_count());
         }
     }

@@ -1,10 +1,29 @@
-//! The reasons why a line of a log or trace is skipped as bad.
+//! The reasons why a line of a log or trace cannot be used.
 
 use std::fmt;
 use std::mem::discriminant;
 
-/// Why a line cannot be used. It displays as a phrase that follows the line's position.
-#[derive(Clone, Debug)]
+use serde::{Deserialize, Serialize};
+
+/// Why a line cannot be parsed.
+#[derive(Debug)]
+pub enum ParseError {
+    /// The line can be skipped.
+    Bad(BadLine),
+    /// A time in this field has a comma between two digits, so the file is refused. If the comma
+    /// separates thousands, skipping such lines would drop exactly the slowest requests.
+    AmbiguousComma(String),
+}
+
+impl From<BadLine> for ParseError {
+    fn from(reason: BadLine) -> Self {
+        Self::Bad(reason)
+    }
+}
+
+/// Why a line is skipped. It displays as a phrase that follows the line's position.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
 pub enum BadLine {
     /// The line exceeds the reader's length limit.
     TooLong,
@@ -34,7 +53,8 @@ pub enum BadLine {
 }
 
 /// The kind of value that a field holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum ValueKind {
     /// An HTTP status code.
     Status,
@@ -77,6 +97,7 @@ impl fmt::Display for BadLine {
                     ValueKind::Status => "status code",
                     ValueKind::Time => "time, such as a number or 2026-11-24T10:00:00Z",
                 };
+                let field = field.escape_debug();
                 write!(f, "the value of field `{field}` is not a valid {expected}")
             }
         }

@@ -26,7 +26,7 @@ fn with_unit(service_time_unit_ns: Option<Nanos>) -> TraceConfig {
 fn parse<'a>(log: &'a LogFormat, line: &'a str) -> Entry<'a> {
     let entry = log
         .parse(line, 1)
-        .unwrap_or_else(|error| panic!("{error}: {line}"));
+        .unwrap_or_else(|error| panic!("{error:?}: {line}"));
     entry.expect("a request")
 }
 
@@ -104,7 +104,8 @@ fn every_format_yields_the_same_requests() {
 fn describe(log: &LogFormat, line: &str) -> String {
     let us = |ns: Option<Nanos>| ns.map_or("none".to_owned(), |ns| (ns / 1_000).to_string());
     match log.parse(line, 1) {
-        Err(error) => format!("error: {error}"),
+        Err(ParseError::Bad(reason)) => format!("error: {reason}"),
+        Err(ParseError::AmbiguousComma(field)) => format!("comma in {field}"),
         Ok(None) => "no request".to_owned(),
         Ok(Some(entry)) => format!(
             "{} at_ms={} resolution_ns={} took_us={} at_server_us={} status={} server={} client={}",
@@ -144,5 +145,30 @@ fn lines_are_parsed_as_in_the_table() {
                 "{line}: {actual}, not {expected}"
             );
         }
+    }
+}
+
+#[test]
+fn naming_the_time_is_recommended_only_for_tables_and_json() {
+    for (text, can_name) in [
+        ("at,n\n1,5\n2,5", true),
+        ("n;at\nx;2026-11-24 10:00:00", true),
+        ("at\n1\n2", true),
+        (r#"{"at":1}"#, true),
+        ("2026-11-24T10:00:00Z,5\n2026-11-24T10:00:01Z,5", false),
+        ("#Fields: date time\n2026-11-24 10:00:00 GET / 200 5", false),
+        (
+            "h2 2026-11-24T10:00:00Z 0.1 \"a (b; c, d)\"\nh2 2026-11-24T10:00:01Z 0.1 \"a (b; c, d)\"",
+            false,
+        ),
+        (
+            "2026-11-24 10:00:00,123 INFO a\n2026-11-24 10:00:01,123 INFO a",
+            false,
+        ),
+    ] {
+        let error = LogFormat::recognize(text, &with_unit(None)).expect_err(text);
+        let fix = error.fix().expect(text);
+        assert_eq!(fix.contains("time=FIELD"), can_name, "{text}");
+        assert_eq!(fix.contains("convert"), !can_name, "{text}");
     }
 }

@@ -4,7 +4,7 @@
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::structured::{implied_unit, normalize_name};
-use super::{Column, Syntax, holds_for_most, unit};
+use super::{Column, Syntax, has_ambiguous_comma, holds_for_most, unit};
 use crate::times::{is_date, unix_time_unit};
 
 /// What a file says about the unit of a field.
@@ -41,7 +41,10 @@ pub fn of_time(Column { name, values }: &Column, stated_ns: Option<Nanos>) -> Un
         .or(of_unix_times(values))
     {
         Unit::Of(ns)
-    } else if values.iter().any(has_fraction) {
+    } else if values
+        .iter()
+        .any(|value| has_fraction(value) || has_ambiguous_comma(value))
+    {
         Unit::AssumedSeconds
     } else if values.is_empty() {
         // The lack of requests is the better error.
@@ -75,7 +78,10 @@ pub fn of_duration(
     if holds_for_most(values, |value| value.ends_with(char::is_alphabetic)) {
         return Unit::InValues;
     }
-    let has_decimals = values.iter().any(|value| value.contains('.'));
+    // A decimal comma counts, so that the error is about the comma and not about the unit.
+    let has_decimals = values
+        .iter()
+        .any(|value| value.contains('.') || has_ambiguous_comma(value));
     let implied_ns = match implied_unit(name) {
         // NGINX always writes decimals. Other programs use its names for other units.
         Some(SECOND) if !has_decimals => None,

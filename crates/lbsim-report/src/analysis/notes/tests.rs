@@ -9,10 +9,7 @@ use super::*;
 use crate::analysis::test_points::{point, results};
 
 fn warnings(results: &Results) -> Vec<NoteKind> {
-    let notes = Report::new(results, Vec::new())
-        .notes
-        .into_iter()
-        .map(|note| note.kind);
+    let notes = Report::new(results).notes.into_iter().map(|note| note.kind);
     notes
         .filter(|kind| {
             kind.level() == Level::Warning
@@ -214,8 +211,5 @@ fn a_note_names_the_points_that_have_it() {
         kind: NoteKind::WeightsIgnored,
         points: vec![0, 2],
     };
-    assert_eq!(
-        Report::new(&results(points.into()), Vec::new()).notes,
-        [expected]
-    );
+    assert_eq!(Report::new(&results(points.into())).notes, [expected]);
 }
