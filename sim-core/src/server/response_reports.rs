@@ -8,6 +8,7 @@ use super::ServerSnapshot;
 use super::heartbeat_faults::apply_lie;
 use crate::config::fault_schedule::HeartbeatChange;
 use crate::config::params::RunParams;
+use crate::messages::Status;
 use crate::messages::load_signal::{ResponseReport, SignalMessage};
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
@@ -23,20 +24,29 @@ pub(crate) struct ResponseReporter {
 }
 
 impl ResponseReporter {
-    /// Returns the report of a response that `server` sends at `at_ns`.
+    /// Returns the report of a response with `status` that `server` sends at `at_ns`.
+    ///
+    /// The worker that has completed the request does not count as active, even if it takes the next
+    /// one from the queue. Otherwise a node would send requests until a report says "full", and then get
+    /// no further report: each busy moment would last until the next heartbeat.
     pub(crate) fn report(
         &mut self,
         params: &RunParams,
         server: ServerId,
         snapshot: ServerSnapshot,
+        status: Status,
         at_ns: Nanos,
     ) -> ResponseReport {
-        let quantum = at_ns / params.ticks.quantum_ns;
+        let mut heartbeat = snapshot.to_heartbeat(server, at_ns / params.ticks.quantum_ns);
+        if status == Status::Ok {
+            let values = &mut heartbeat.values;
+            values.active = values.active.min(values.capacity.saturating_sub(1));
+        }
         let lie = self.lie_at(params, server, at_ns);
         self.last_sent_ns = at_ns.max(self.last_sent_ns + 1);
         ResponseReport {
             sent_ns: self.last_sent_ns,
-            heartbeat: apply_lie(snapshot.to_heartbeat(server, quantum), lie),
+            heartbeat: apply_lie(heartbeat, lie),
         }
     }
 
