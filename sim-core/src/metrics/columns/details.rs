@@ -81,7 +81,7 @@ columns! {
     timed_out: "requests" = node.measured.count(RequestOutcome::TimedOut);
     /// The node's requests of the window that got an error response.
     failed: "requests" = node.measured.count(RequestOutcome::Failed);
-    /// The node's requests of the window that were lost in a crash.
+    /// The node's requests of the window that were lost in a crash, or found no load balancer.
     lost: "requests" = node.measured.count(RequestOutcome::Lost);
     /// The node's requests of the window that were in flight at the end of the run.
     in_flight: "requests" = node.measured.count(RequestOutcome::InFlight);
@@ -145,7 +145,7 @@ columns! {
     timed_out: "requests" = bin.counts.count(RequestOutcome::TimedOut);
     /// Requests that got an error response in the interval.
     failed: "requests" = bin.counts.count(RequestOutcome::Failed);
-    /// Requests lost in crashes in the interval.
+    /// Requests that were lost in a crash, or found no load balancer, in the interval.
     lost: "requests" = bin.counts.count(RequestOutcome::Lost);
     /// Attempts sent in the interval.
     dispatched: "attempts" = bin.dispatched;
