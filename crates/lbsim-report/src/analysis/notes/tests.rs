@@ -68,6 +68,26 @@ fn a_policy_that_cannot_use_its_input_causes_a_warning() {
 }
 
 #[test]
+fn a_slow_start_with_a_limit_causes_a_warning_under_haproxy() {
+    let (limit, slow_start) = ("servers.0.limit = 2", "discovery.slow_start = 'on'");
+    for (policy, changes, warns) in [
+        ("haproxy_leastconn", [limit, slow_start], true),
+        ("haproxy", [limit, slow_start], true),
+        ("haproxy", [limit, ""], false),
+        ("haproxy", ["", slow_start], false),
+        ("least_connections", [limit, slow_start], false),
+    ] {
+        let keys = format!("policy = '{policy}'\n{}", changes.join("\n"));
+        let warnings = warnings(&results(vec![point(&keys.replace("\n\n", "\n"), &[])]));
+        assert_eq!(
+            warnings.contains(&NoteKind::LimitNotRamped),
+            warns,
+            "{keys}"
+        );
+    }
+}
+
+#[test]
 fn a_limit_on_the_downtime_causes_a_warning_if_no_point_has_one() {
     let (limit, crash) = ("slo.downtime_s = '<= 5'", "faults = [{ crash = {} }]");
     for (changes, expected) in [
