@@ -38,12 +38,13 @@ struct FillState {
 }
 
 impl Maglev {
-    /// Builds a table for servers with these positive weights. `size` must be prime.
+    /// Builds a table for servers with these weights. A weight of 0 gets no entry. `size` must be prime.
     pub(crate) fn new(weights: &[f64], size: u32, hasher: Hasher) -> Self {
         let size = u64::from(size);
         let heaviest = weights.iter().copied().fold(0.0, f64::max);
         let mut states: Vec<FillState> = (0..)
             .zip(weights)
+            .filter(|(_, weight)| **weight > 0.0)
             .map(|(server, &weight)| FillState {
                 server,
                 weight,
@@ -66,7 +67,9 @@ impl Maglev {
                 }
                 state.target += heaviest;
                 while entries[state.entry as usize] != FREE {
-                    state.entry = (state.entry + state.skip) % size;
+                    // This is `% size` without a division.
+                    state.entry += state.skip;
+                    state.entry = state.entry.min(state.entry.wrapping_sub(size));
                 }
                 entries[state.entry as usize] = state.server;
                 remaining -= 1;
@@ -78,7 +81,7 @@ impl Maglev {
 
 impl HashTable for Maglev {
     /// Yields the server for `hash`, then those for rehashed values, as Envoy does for retries, and
-    /// finally all entries in order. Moving to the adjacent entry instead would be biased: the
+    /// finally all entries in order from that of `hash`. Starting with those would be biased: the
     /// permutations are arithmetic progressions, so one server can follow another
     /// disproportionately often.
     #[inline]
@@ -86,10 +89,10 @@ impl HashTable for Maglev {
         let size = self.entries.len() as u64;
         let at = move |hash: u64| self.entries[(hash % size) as usize];
         let rehashed = (1..MAX_REHASHES).map(move |number| at(mix(hash ^ number)));
-        std::iter::once(hash)
-            .map(at)
+        let (before, after) = self.entries.split_at((hash % size) as usize);
+        std::iter::once(after[0])
             .chain(rehashed)
-            .chain(self.entries.iter().copied())
+            .chain(after.iter().chain(before).copied())
     }
 }
 
@@ -136,6 +139,19 @@ mod tests {
             let (min, max) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
             assert!(max - min <= 1, "{servers} in {size}: {min} to {max}");
         }
+    }
+
+    /// For 4% of the keys, all rehashes fail. Those must not go to one server.
+    #[test]
+    fn few_usable_servers_share_the_keys_evenly() {
+        let hasher = Hasher::new(2);
+        let table = Maglev::new(&[1.0; 210], 65_537, hasher);
+        let mut keys = [0; 10];
+        for key in 0..20_000 {
+            let server = table.sequence(hasher.key(key)).find(|&server| server < 10);
+            keys[server.unwrap() as usize] += 1;
+        }
+        assert!(keys.iter().all(|n| (1_800..2_200).contains(n)), "{keys:?}");
     }
 
     #[test]

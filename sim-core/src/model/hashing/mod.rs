@@ -1,9 +1,9 @@
 //! Consistent hashing tables that map request keys to servers: a hash ring and a Maglev table.
 //!
-//! A run has one table for all of its servers, including those that faults add later. A server that
-//! cannot be used (down, draining, not yet added or outside the subset) is skipped. When a server
-//! fails, only its keys move, spread pseudo-randomly over the other servers, and they move back
-//! when it recovers.
+//! A table covers the servers that have been added and not removed, and is built again when those
+//! change. A server that cannot be used (down, draining or outside the subset) is skipped. When a
+//! server fails, only its keys move, spread pseudo-randomly over the other servers, and they move
+//! back when it recovers.
 //!
 //! The positions of the servers depend on the seed and the replication. All policies of a scenario
 //! therefore see the same positions, and their effect averages out over replications.
@@ -12,29 +12,10 @@ pub(crate) mod bound;
 pub(crate) mod maglev;
 pub(crate) mod ring;
 
-use std::any::Any;
-use std::sync::{Arc, OnceLock};
-
 use crate::util::rng::mix;
 
 pub(crate) use maglev::Maglev;
 pub(crate) use ring::Ring;
-
-/// The lookup table of a run, built by the first load balancer that needs it and shared by all.
-#[derive(Clone, Debug, Default)]
-pub struct SharedTable(Arc<OnceLock<Arc<dyn Any + Send + Sync>>>);
-
-impl SharedTable {
-    /// Returns the table, calling `build` if it does not exist yet. Every call must use the same
-    /// type `T`, which holds because a run has one policy.
-    pub(crate) fn get_or_build<T: Send + Sync + 'static>(
-        &self,
-        build: impl FnOnce() -> T,
-    ) -> Arc<T> {
-        let table = self.0.get_or_init(|| Arc::new(build()));
-        Arc::clone(table).downcast().expect("a run has one policy")
-    }
-}
 
 /// A table that maps each hash to a sequence of servers.
 pub(crate) trait HashTable {
@@ -92,6 +73,27 @@ mod tests {
             9,
             "{moved_keys:?}"
         );
+    }
+
+    /// Returns the share of the keys that move when an eleventh server joins. The least is 9%.
+    fn moved_share<T: HashTable>(build: impl Fn(&[f64]) -> T, hasher: Hasher) -> f64 {
+        let mut weights = [1.0; 11];
+        let after = build(&weights);
+        weights[4] = 0.0;
+        let before = build(&weights);
+        let moves = |&hash: &u64| before.sequence(hash).next() != after.sequence(hash).next();
+        let hashes = (0..10_000).map(|key| hasher.key(key));
+        hashes.filter(moves).count() as f64 / 1e4
+    }
+
+    #[test]
+    fn few_keys_move_when_a_server_joins() {
+        let hasher = Hasher::new(5);
+        let maglev = moved_share(|weights| Maglev::new(weights, 65_537, hasher), hasher);
+        assert!((0.08..0.105).contains(&maglev), "{maglev}");
+        // As in Envoy, the others go from 103 points to 94. A key stays with probability 940 / 1,124.
+        let ring = moved_share(|weights| Ring::new(weights, 1_024, 1 << 23, hasher), hasher);
+        assert!((0.13..0.19).contains(&ring), "{ring}");
     }
 
     #[test]

@@ -20,10 +20,12 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// Builds a ring of `minimum` to `maximum` points for servers with these positive weights.
+    /// Builds a ring of `minimum` to `maximum` points for servers with these weights. A weight of 0 gets
+    /// no point.
     pub(crate) fn new(weights: &[f64], minimum: u32, maximum: u32, hasher: Hasher) -> Self {
         let total: f64 = weights.iter().sum();
-        let lightest = weights.iter().copied().fold(f64::INFINITY, f64::min) / total;
+        let positive = weights.iter().copied().filter(|&weight| weight > 0.0);
+        let lightest = positive.fold(f64::INFINITY, f64::min) / total;
         let scale = ((lightest * f64::from(minimum)).ceil() / lightest).min(f64::from(maximum));
         let mut points: Vec<(u64, u32)> = Vec::with_capacity(scale as usize + 1);
         let mut reached = 0.0;

@@ -7,10 +7,9 @@
 //! Cost: O(1). Source: Eisenbud et al., "Maglev: a fast and reliable software network load
 //! balancer", 2016. Weights follow Envoy's `maglev`.
 
-use std::sync::Arc;
-
 use crate::model::hashing::Maglev;
 use crate::model::hashing::maglev::{is_prime, next_prime};
+use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
 use crate::policy::prelude::*;
 
@@ -67,9 +66,9 @@ impl Parameters for MaglevConfig {
 }
 
 impl MaglevConfig {
-    /// Returns the lookup table of the run.
-    pub(crate) fn table(&self, context: &PolicyContext) -> Arc<Maglev> {
-        let build = || Maglev::new(&context.weights, self.table_size, context.hasher);
-        context.hash_table.get_or_build(build)
+    /// Returns the lookup table of one load balancer.
+    pub(crate) fn table(&self, context: &PolicyContext) -> FleetTable<Maglev> {
+        let (size, hasher) = (self.table_size, context.hasher);
+        FleetTable::new(context, move |weights| Maglev::new(weights, size, hasher))
     }
 }

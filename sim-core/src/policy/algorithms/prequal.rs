@@ -81,16 +81,16 @@ impl Parameters for PrequalConfig {
     }
 
     fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {
-        boxed(Prequal::new(self.clone(), context.servers, stream))
+        boxed(Prequal::new(self.clone(), context.initial_servers, stream))
     }
 }
 
 #[derive(Debug)]
 struct Prequal {
     config: PrequalConfig,
-    /// How often a response may be used, before rounding.
-    uses: f64,
-    /// Random numbers for rounding `uses`.
+    /// The size of the fleet at the last selection.
+    servers: u32,
+    /// Random numbers for rounding how often a response may be used.
     rounding: SimRng,
     /// The probe responses, oldest first.
     pool: Vec<ProbeResponse>,
@@ -117,7 +117,7 @@ struct ProbeResponse {
 impl Prequal {
     fn new(config: PrequalConfig, servers: u32, stream: &mut SimRng) -> Self {
         Self {
-            uses: config.uses(servers),
+            servers,
             config,
             rounding: split(stream),
             pool: Vec::new(),
@@ -166,6 +166,7 @@ impl Prequal {
 
 impl Policy for Prequal {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+        self.servers = candidates.fleet_size();
         self.remove_expired(candidates.at_ns());
         let gate = self.config.capacity_gate;
         let rank = self.rank();
@@ -218,9 +219,10 @@ impl Policy for Prequal {
         if let Some(index) = previous.or(is_full.then_some(0)) {
             self.pool.remove(index);
         }
-        let mut uses_left = self.uses as u32;
+        let uses = self.config.uses(self.servers);
+        let mut uses_left = uses as u32;
         if uses_left < u32::MAX {
-            uses_left += u32::from(self.rounding.random_bool(self.uses.fract()));
+            uses_left += u32::from(self.rounding.random_bool(uses.fract()));
         }
         let SignalMessage {
             server,

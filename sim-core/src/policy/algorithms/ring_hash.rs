@@ -4,9 +4,8 @@
 //! Cost: O(log ring size) while most servers are eligible. Source: Karger et al. 1997. Ring sizes
 //! and weights follow Envoy's `ring_hash` and gRFC A42, whose maximum size is 4,096.
 
-use std::sync::Arc;
-
 use crate::model::hashing::Ring;
+use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
 use crate::policy::prelude::*;
 
@@ -57,12 +56,13 @@ impl Parameters for RingHashConfig {
 }
 
 impl RingHashConfig {
-    /// Returns the ring of the run.
-    pub(crate) fn table(&self, context: &PolicyContext) -> Arc<Ring> {
-        let (weights, max_size) = (&context.weights, self.maximum_ring_size);
-        let min_size = self.size(weights.iter().sum());
-        let build = || Ring::new(weights, min_size, max_size, context.hasher);
-        context.hash_table.get_or_build(build)
+    /// Returns the ring of one load balancer.
+    pub(crate) fn table(&self, context: &PolicyContext) -> FleetTable<Ring> {
+        let (config, hasher) = (self.clone(), context.hasher);
+        FleetTable::new(context, move |weights| {
+            let min_size = config.size(weights.iter().sum());
+            Ring::new(weights, min_size, config.maximum_ring_size, hasher)
+        })
     }
 
     /// Returns the minimum number of ring points for servers whose weights sum to `total_weight`.

@@ -18,7 +18,7 @@ settings! {
 impl Parameters for RoundRobinConfig {
     fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {
         let next = if self.random_start {
-            uniform_below(stream, context.servers)
+            uniform_below(stream, context.initial_servers)
         } else {
             0
         };
@@ -42,7 +42,7 @@ impl Policy for RoundRobin {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let servers = candidates.server_count();
         for _ in 0..servers {
-            // The subset may have shrunk since the last selection.
+            // The list may have shrunk since the last selection.
             let position = if self.next < servers {
                 self.next
             } else {

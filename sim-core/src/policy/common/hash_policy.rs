@@ -1,13 +1,12 @@
 //! The selection logic that `ring_hash` and `maglev` share: look up the request's key in a table
 //! and take the first eligible server.
 //!
-//! One table covers all servers of the run. An ineligible server is skipped, so only its keys move.
+//! The table covers the load balancer's fleet. An ineligible server is skipped, so only its keys move.
 //! Optionally, the load on each server is bounded ([`crate::model::hashing::bound`]).
 //!
 //! Cost: one table lookup while most servers are eligible.
 
-use std::sync::Arc;
-
+use super::fleet_table::FleetTable;
 use super::ranking::ChangeTracker;
 use crate::model::hashing::bound::{LoadBound, Overflow};
 use crate::model::hashing::{HashTable, Hasher};
@@ -35,7 +34,7 @@ settings! {
 /// A consistent hashing policy over a table of type `T`.
 #[derive(Debug)]
 pub(crate) struct HashPolicy<T> {
-    table: Arc<T>,
+    table: FleetTable<T>,
     hasher: Hasher,
     bound: Option<LoadBound>,
     tracker: ChangeTracker,
@@ -43,8 +42,12 @@ pub(crate) struct HashPolicy<T> {
 }
 
 impl<T: HashTable> HashPolicy<T> {
-    /// Creates the policy for one load balancer, using the run's shared `table`.
-    pub(crate) fn new(context: &PolicyContext, table: Arc<T>, config: &HashPolicyConfig) -> Self {
+    /// Creates the policy for one load balancer.
+    pub(crate) fn new(
+        context: &PolicyContext,
+        table: FleetTable<T>,
+        config: &HashPolicyConfig,
+    ) -> Self {
         let HashPolicyConfig {
             hash_balance_factor,
             overflow,
@@ -62,12 +65,13 @@ impl<T: HashTable> HashPolicy<T> {
     }
 }
 
-impl<T: HashTable + std::fmt::Debug + Send + Sync> Policy for HashPolicy<T> {
+impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPolicy<T> {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let gate = self.capacity_gate;
         let hash = self.hasher.key(candidates.key());
         let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
-        let mut sequence = self.table.sequence(hash);
+        let table = self.table.get(candidates);
+        let mut sequence = table.sequence(hash);
         let first = sequence
             .by_ref()
             .take(MAX_RANDOM_DRAWS as usize)
@@ -94,7 +98,7 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync> Policy for HashPolicy<T> {
         Some(ServerId(bound.select(
             hash,
             first,
-            self.table.sequence(hash),
+            table.sequence(hash),
             in_flight,
         )))
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod decaying_mean;
 pub(crate) mod fallback;
+pub(crate) mod fleet_table;
 pub(super) mod hash_policy;
 pub(super) mod lazy_min_heap;
 pub(super) mod members;

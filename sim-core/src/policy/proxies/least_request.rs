@@ -15,6 +15,8 @@
 //!
 //! Source: Envoy `LEAST_REQUEST` (`LeastRequestLoadBalancer`) and gRFC A48.
 
+use std::sync::Arc;
+
 use super::edf_weighted_round_robin::{Schedule, ScheduleConfig};
 use crate::policy::algorithms::two_choices::{DrawTies, LoadMetric, TwoChoicesConfig};
 use crate::policy::common::weights::WeightsConfig;
@@ -70,11 +72,7 @@ impl Parameters for LeastRequestConfig {
             capacity_gate,
         }
         .build(context, node, stream);
-        let weights_differ = context
-            .weights
-            .iter()
-            .any(|weight| weight.to_bits() != context.weights[0].to_bits());
-        if !weights_differ && context.slow_start_ns.is_none() {
+        if !differ(context.weights.iter().copied()) && context.slow_start_ns.is_none() {
             return unweighted;
         }
         let config = ScheduleConfig {
@@ -82,20 +80,25 @@ impl Parameters for LeastRequestConfig {
             ..ScheduleConfig::default()
         };
         let schedule = Schedule::new(context, &WeightsConfig::default(), config, bias, stream);
-        let (schedule_until_ns, slow_start_ns) = (
-            weights_differ.then_some(Nanos::MAX),
-            context.slow_start_ns.unwrap_or(0),
-        );
-        let (healthy, uses_schedule) = (0, true);
         boxed(LeastRequest {
             unweighted,
             schedule,
-            schedule_until_ns,
-            slow_start_ns,
-            healthy,
-            uses_schedule,
+            weights: Arc::clone(&context.weights),
+            weights_differ: false,
+            server_list_changes: None,
+            schedule_until_ns: None,
+            slow_start_ns: context.slow_start_ns.unwrap_or(0),
+            healthy: 0,
+            uses_schedule: true,
         })
     }
+}
+
+/// Returns whether any two of `weights` differ.
+fn differ(weights: impl Iterator<Item = f64>) -> bool {
+    let mut bits = weights.map(f64::to_bits);
+    let first = bits.next();
+    bits.any(|other| Some(other) != first)
 }
 
 #[derive(Debug)]
@@ -103,8 +106,13 @@ struct LeastRequest {
     /// The policy for equal weights.
     unweighted: PolicyState,
     schedule: Schedule,
-    /// The schedule is used at least until this time: forever if weights differ, otherwise for one
-    /// slow-start window after the first selection. `None` before that selection.
+    weights: Arc<[f64]>,
+    /// Whether the weights of the listed servers differ, so that the schedule is always used.
+    weights_differ: bool,
+    /// [`Candidates::server_list_changes`] when that was determined.
+    server_list_changes: Option<u32>,
+    /// The schedule is used at least until this time, one slow-start window after the first
+    /// selection. `None` before that selection.
     schedule_until_ns: Option<Nanos>,
     slow_start_ns: Nanos,
     /// Number of healthy servers at the last selection.
@@ -114,6 +122,11 @@ struct LeastRequest {
 
 impl LeastRequest {
     fn uses_schedule(&mut self, candidates: &Candidates<'_>) -> bool {
+        let changes = Some(candidates.server_list_changes());
+        if std::mem::replace(&mut self.server_list_changes, changes) != changes {
+            let weight = |server: u32| self.weights[server as usize];
+            self.weights_differ = differ(candidates.servers().map(weight));
+        }
         let at_ns = candidates.at_ns();
         let schedule_until_ns = *self
             .schedule_until_ns
@@ -123,7 +136,7 @@ impl LeastRequest {
         if std::mem::replace(&mut self.healthy, healthy) != healthy || has_slow_starts {
             self.uses_schedule = has_slow_starts || at_ns < schedule_until_ns;
         }
-        self.uses_schedule
+        self.weights_differ || self.uses_schedule
     }
 }
 

@@ -6,18 +6,18 @@
 //! robin.
 //!
 //! With `consistent`, the order is that of a ring. Otherwise NGINX hashes again until it finds a
-//! usable server, as the lookup in a Maglev table does. Unlike in NGINX, the other keys also stay
-//! where they are when a server is added.
+//! usable server, as the lookup in a Maglev table does. Unlike in NGINX, nearly all other keys
+//! also stay where they are when a server is added.
 //!
 //! Cost: one table lookup while most servers are usable. Source: `ngx_http_upstream_hash_module.c`
 //! and `ngx_http_upstream_ip_hash_module.c`.
 
 use std::fmt::Debug;
-use std::sync::Arc;
 
 use super::nginx::{MAX_TRIES, NginxConfig, Peers};
 use crate::model::hashing::maglev::next_prime;
 use crate::model::hashing::{HashTable, Hasher};
+use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::prelude::*;
 use crate::policy::registry::{MaglevConfig, RingHashConfig};
 
@@ -54,7 +54,7 @@ impl RehashConfig {
         }
     }
 
-    fn with_table<T>(&self, context: &PolicyContext, table: Arc<T>) -> PolicyState
+    fn with_table<T>(&self, context: &PolicyContext, table: FleetTable<T>) -> PolicyState
     where
         T: HashTable + Debug + Send + Sync + 'static,
     {
@@ -89,17 +89,17 @@ impl Parameters for RehashConfig {
 
 #[derive(Debug)]
 struct Rehash<T> {
-    table: Arc<T>,
+    table: FleetTable<T>,
     hasher: Hasher,
     peers: Peers,
 }
 
-impl<T: HashTable + Debug + Send + Sync> Policy for Rehash<T> {
+impl<T: HashTable + Debug + Send + Sync + 'static> Policy for Rehash<T> {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        let sequence = self.table.sequence(self.hasher.key(candidates.key()));
-        // The table also has the servers of other zones and those that are not yet added, which
-        // NGINX would not count as tries.
-        let tries = (MAX_TRIES as usize + 1) * candidates.len() as usize
+        let table = self.table.get(candidates);
+        let sequence = table.sequence(self.hasher.key(candidates.key()));
+        // The table also has the servers of other zones, which NGINX would not count as tries.
+        let tries = (MAX_TRIES as usize + 1) * candidates.fleet_size() as usize
             / candidates.server_count() as usize;
         let usable = sequence
             .take(tries)
