@@ -1,78 +1,103 @@
-//! Adds two ECS systems to a simulation. One measures the queue of a slow server. The other blocks
-//! every server whose queue is long.
+//! An autoscaler as an ECS system. It keeps the utilization near 60% while the traffic doubles.
 //!
 //! Run it with `cargo run --example custom_system`.
+
+use std::process::ExitCode;
 
 use sim_core::engine::prelude::*;
 use sim_core::{MetricId, RunMetrics, SimulationError};
 
-/// Server 0 gets 100 req/s and can serve 50 req/s.
 const SCENARIO: &str = r#"
-    duration = "4s"
+    duration = "40s"
     warmup = "1s"
-    policy = "round_robin"
-    nodes.count = 2
-    workload.arrivals.poisson.rate = "400/s"
-    servers = [
-        { count = 1, concurrency = 1, service_time.constant.mean = "20ms" },
-        { count = 3, concurrency = 1, service_time.constant.mean = "5ms" },
-    ]
+    policy = "least_connections"
+    nodes.count = 4
+    workload = { arrivals.poisson.rate = "1200/s", timeout = "2s" }
+    servers = [{ count = 10, concurrency = 4, service_time.exponential.mean = "20ms" }]
+    faults = [{ at = "5s", for = "20s", spike.factor = 2 }]
 "#;
+/// The target of attempts in service per server: 60% of its concurrency.
+const TARGET: f64 = 2.4;
+const BOOT_NS: Nanos = 2 * SECOND;
 
-#[derive(Resource, Default)]
-struct LongestQueue(u32);
-
-fn measure(fleet: Fleet, mut longest: ResMut<LongestQueue>) {
-    longest.0 = longest.0.max(fleet.server(ServerId(0)).waiting);
+#[derive(Resource)]
+struct Autoscaler {
+    /// The moving average of the attempts in service.
+    active: f64,
+    /// The end of the cooldown. By then, the servers that were added have joined.
+    ready_ns: Nanos,
 }
 
-fn block_long_queues(fleet: Fleet, mut nodes: Query<(&mut View, &mut PolicyState)>) {
-    for (mut view, mut policy) in &mut nodes {
-        let mut editor = view.edit(&mut **policy);
-        for (id, server) in fleet.servers() {
-            if server.waiting >= 3 {
-                editor.block(id, BlockReasons::MANUAL);
-            } else {
-                editor.unblock(id, BlockReasons::MANUAL);
+fn autoscale(
+    clock: Res<Clock>,
+    fleet: Fleet,
+    mut faults: Faults,
+    mut state: ResMut<Autoscaler>,
+) -> Result {
+    let mut serving: Vec<_> = fleet.servers().collect();
+    serving.retain(|(_, server)| server.takes_requests());
+    let active: u32 = serving.iter().map(|(_, server)| server.active).sum();
+    state.active += 0.2 * (f64::from(active) - state.active);
+    let wanted = (state.active / TARGET).ceil() as usize;
+    if clock.now_ns() < state.ready_ns || wanted.abs_diff(serving.len()) < 3 {
+        return Ok(());
+    }
+    state.ready_ns = clock.now_ns() + BOOT_NS + SECOND;
+    for _ in serving.len()..wanted {
+        faults
+            .add_server(BOOT_NS)
+            .ok_or("no spare server is left")?;
+    }
+    for &(id, _) in serving.iter().skip(wanted) {
+        let (servers, grace_ns) = (id.into(), None);
+        faults.start(FaultKind::Remove { servers, grace_ns }, None)?;
+    }
+    Ok(())
+}
+
+fn run() -> Result<RunMetrics, SimulationError> {
+    let (mut simulation, scenario) = Simulation::builder(SCENARIO).accept_faults(30).build()?;
+    simulation.world_mut().insert_resource(Autoscaler {
+        active: 0.0,
+        ready_ns: 2 * SECOND,
+    });
+    simulation.add_systems_every(100 * MILLISECOND, Phase::Health, autoscale);
+    while simulation.advance()? {}
+    Ok(RunMetrics::from_result(&scenario, &simulation.finish()))
+}
+
+fn main() -> ExitCode {
+    use MetricId::{Errors, LatencyMsP99, ServersMean, Utilization};
+    match run() {
+        Ok(metrics) => {
+            for id in [Errors, LatencyMsP99, ServersMean, Utilization] {
+                println!("{id:?}: {:.2}", metrics.value(id).unwrap_or(f64::NAN));
             }
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::from(2)
         }
     }
 }
 
-/// Returns the longest queue of server 0, and the p99 latency in milliseconds.
-fn run(blocks: bool) -> Result<(u32, f64), SimulationError> {
-    let (mut simulation, scenario) = Simulation::builder(SCENARIO).build()?;
-    simulation.world_mut().init_resource::<LongestQueue>();
-    simulation.add_systems(Phase::Completion, measure);
-    if blocks {
-        simulation.add_systems_every(10 * MILLISECOND, Phase::Health, block_long_queues);
-    }
-    while simulation.advance()? {}
-
-    let longest = simulation.world().resource::<LongestQueue>().0;
-    let metrics = RunMetrics::from_result(&scenario, &simulation.finish());
-    let p99_ms = metrics.value(MetricId::LatencyMsP99);
-    Ok((longest, p99_ms.expect("requests have ended")))
-}
-
-fn main() -> Result<(), SimulationError> {
-    for blocks in [false, true] {
-        let (longest, p99_ms) = run(blocks)?;
-        println!("blocking: {blocks}, longest queue: {longest}, p99: {p99_ms:.0} ms");
-    }
+#[test]
+fn the_fleet_follows_the_traffic() -> Result<(), SimulationError> {
+    // Ten servers lack 400 req/s for 20 s.
+    let fixed = Simulation::builder(SCENARIO).run()?.metrics();
+    assert!(fixed.value(MetricId::Errors) > Some(4_000.0));
+    let metrics = run()?;
+    assert_eq!(metrics.value(MetricId::Errors), Some(0.0));
+    // The target is 20 servers for 20 s, and 10 for the other 19 s.
+    let servers = metrics.value(MetricId::ServersMean).expect("a value");
+    assert!((14.0..16.5).contains(&servers), "{servers}");
     Ok(())
 }
 
 #[test]
-fn blocking_bounds_the_queue() -> Result<(), SimulationError> {
-    // The queue grows by 50 requests per second, and each takes 20 ms.
-    let (longest, p99_ms) = run(false)?;
-    assert!(longest > 170 && p99_ms > 3_000.0, "{longest} {p99_ms}");
-    // A few more requests can arrive within one interval.
-    let (longest, p99_ms) = run(true)?;
-    assert!(
-        (3..=6).contains(&longest) && p99_ms < 140.0,
-        "{longest} {p99_ms}"
-    );
-    Ok(())
+fn the_guide_shows_this_program() {
+    let source = include_str!("custom_system.rs");
+    let program = &source[source.find("use std").unwrap()..source.find("\n#[test]").unwrap()];
+    assert!(include_str!("../../docs/guides/custom-system.md").contains(program));
 }
