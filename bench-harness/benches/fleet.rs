@@ -20,7 +20,7 @@ pub fn bench(
     units_per_s: f64,
 ) {
     let warm_up = || {
-        let mut simulation = Simulation::new(scenario, 0, 0, Options::default()).expect("no trace");
+        let mut simulation = Simulation::new(scenario, 0, Options::default()).expect("no trace");
         if let Some(system) = system {
             stopwatch::attach(&mut simulation, &[system]);
         }

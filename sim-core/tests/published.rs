@@ -38,7 +38,7 @@ impl Node {
             servers.join(", ")
         );
         let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).unwrap();
-        let params = RunParams::new(&scenario, 0, 0);
+        let params = RunParams::new(&scenario, 0);
         let mut stream = stream(1, 0, Purpose::Policy, 0);
         let policy = PolicyState::new(&params, NodeId(0), &mut stream);
         let view = View::new(&params, params.policy.corrects_reported_load());

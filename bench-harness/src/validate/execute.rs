@@ -138,7 +138,7 @@ impl ValidationSettings<'_> {
             let mut scenario = scenario.clone();
             let crashes = case.template.draw_crashes(&scenario, replication);
             scenario.faults.extend(crashes);
-            let simulation = Simulation::new(&scenario, 0, replication, Options::default());
+            let simulation = Simulation::new(&scenario, replication, Options::default());
             let mut simulation = simulation.expect("no trace to read");
             while simulation.advance().expect("no trace to read") {}
             let run = RunView {

@@ -60,13 +60,12 @@ pub struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
-    /// Creates a trial with the requests of the first replication of the scenario's first policy.
+    /// Creates a trial with the requests of the first replication of the scenario.
     /// The records of `trace` are dealt to the load balancers in turn.
     pub fn new(scenario: &Scenario, trace: &[TraceRecord], launch: Launch<'a>) -> Self {
-        let scenario = scenario.resolved_for(0);
-        let params = RunParams::new(&scenario, 0, 0);
+        let params = RunParams::new(scenario, 0);
         Self {
-            requests: requests::generate(&scenario, &params, trace),
+            requests: requests::generate(scenario, &params, trace),
             params,
             launch,
             style: ResponseStyle::default(),

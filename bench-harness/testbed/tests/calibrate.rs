@@ -88,7 +88,7 @@ fn measure(
     };
     let trial = Trial::new(&scenario, trace, Box::new(launch));
     let run = lbsim_testbed::run(&[trial]).expect(label).remove(0);
-    let params = RunParams::new(&scenario.resolved_for(0), 0, 0);
+    let params = RunParams::new(&scenario, 0);
     let compute = |name: &&str| {
         if is_distorted(name) {
             f64::NAN

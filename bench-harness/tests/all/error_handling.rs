@@ -58,7 +58,7 @@ impl Expectation {
 
 /// Simulates one run and returns its [`METRICS`].
 fn simulate_run(scenario: &Scenario, replication: u32) -> [f64; 3] {
-    let result = simulate(scenario, 0, replication, Options::default(), &|_| {}).expect("no trace");
+    let result = simulate(scenario, replication, Options::default(), &|_| {}).expect("no trace");
     let value = |name| {
         metric(name)
             .expect(name)
@@ -66,7 +66,7 @@ fn simulate_run(scenario: &Scenario, replication: u32) -> [f64; 3] {
             .unwrap_or(0.0)
     };
     // A hung server receives requests, but one that has exited does not.
-    let changes = RunParams::new(&scenario.resolved_for(0), 0, 0).plan.servers;
+    let changes = RunParams::new(scenario, 0).plan.servers;
     let exit = ServerChange::Crash(CrashMode::Exit);
     let refused = if changes.iter().any(|planned| planned.change == exit) {
         value("dispatched_dead_total")

@@ -94,7 +94,7 @@ impl Comparison {
 /// Simulates `row`, and returns one comparison per metric.
 fn compare(file: &TableFile, row: &Row, measurements: &[Measurement]) -> Vec<Comparison> {
     let scenario = parse_scenario(&file.scenario, &[&row.lbsim]);
-    let run = |replication| simulate(&scenario, 0, replication, Options::default(), &|_| {});
+    let run = |replication| simulate(&scenario, replication, Options::default(), &|_| {});
     let runs: Result<Vec<_>, _> = (0..REPLICATIONS).into_par_iter().map(run).collect();
     let runs = runs.expect("no trace");
     let compare_metric = |name: &String| {

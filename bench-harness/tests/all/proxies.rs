@@ -44,7 +44,7 @@ impl Recording {
     fn compare(self) -> Comparison {
         let fleet = read_cells(&format!("proxies/{}/fleet.toml", self.fleet));
         let scenario = build_scenario(&fleet, &self.file, &self.test);
-        let result = simulate(&scenario, 0, 0, Options::default(), &|_| {}).expect("no trace");
+        let result = simulate(&scenario, 0, Options::default(), &|_| {}).expect("no trace");
         Comparison {
             real: self,
             simulated_percent: 100.0 * result.measured.error_rate(),

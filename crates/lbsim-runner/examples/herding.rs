@@ -72,8 +72,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             cluster_frames: true,
             ..Options::default()
         };
-        let run = simulate(&study, 0, 0, options, &|_| {})?;
-        let p99_ms = RunMetrics::from_result(&study, &run).value(MetricId::LatencyMsP99);
+        let run = simulate(study.first(), 0, options, &|_| {})?;
+        let p99_ms = RunMetrics::from_result(study.first(), &run).value(MetricId::LatencyMsP99);
         runs.push((run.frames[SHOWN].to_vec(), p99_ms.ok_or("no responses")?));
     }
     let servers = runs.iter().flat_map(|run| &run.0).flat_map(|f| &f.servers);

@@ -1,10 +1,12 @@
 //! The scenario on which the unit tests of this crate run.
 
+use sim_core::config::Scenario;
+
 use crate::study::Study;
 
 /// Returns a fleet at 80% utilization whose run has about `requests` requests and lasts at least
 /// 20 ms.
-pub fn scenario(servers: u32, nodes: u32, policy: &str, requests: u64) -> Study {
+pub fn study(servers: u32, nodes: u32, policy: &str, requests: u64) -> Study {
     let rate = 320.0 * f64::from(servers);
     let duration_us = 500 * (requests as f64 / rate / 500e-6).ceil().max(40.0) as u64;
     let text = format!(
@@ -24,4 +26,9 @@ servers = [{{ count = {servers}, concurrency = 4, backlog = "off", service_time.
     );
     Study::parse(&text, &[], &|file| Err(format!("{file} is not read here")))
         .expect("a valid fleet and policy")
+}
+
+/// Returns the scenario of [`study`].
+pub fn scenario(servers: u32, nodes: u32, policy: &str, requests: u64) -> Scenario {
+    study(servers, nodes, policy, requests).first().clone()
 }

@@ -19,7 +19,7 @@ use sim_core::metrics::results::RunMetrics;
 use sim_core::metrics::stability::queues_keep_growing;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
-use sim_core::util::format::unique;
+
 use sim_core::util::statistics::Interval;
 
 use crate::results::Point;
@@ -131,12 +131,12 @@ impl LimitKind {
 }
 
 impl Study {
-    /// Returns the SLO of the policy with this name, or that of all policies which `[slo]` does not name.
+    /// Returns the SLO of the policy with this name.
     /// It has the stated limits that are not `off`, and the default of each kind that has none,
     /// unless its metric is `off`.
-    pub fn slo_limits_for(&self, policy: Option<&str>) -> Vec<Limit> {
+    pub fn slo_limits_for(&self, policy: &str) -> Vec<Limit> {
         let mut stated: Vec<&Expectation> = self.slo.iter().collect();
-        stated.retain(|it| it.policy.is_none() || it.policy.as_deref() == policy);
+        stated.retain(|it| it.policy.as_deref().is_none_or(|name| name == policy));
         let is_lifted = |bound: &Expectation| {
             let mut of_policy = stated.iter().filter(|it| it.policy.is_some());
             bound.is_off() || of_policy.any(|it| it.is_off() && it.metric == bound.metric)
@@ -162,19 +162,14 @@ impl Study {
         limits
     }
 
-    /// Returns the value of [`Scenario::measured_limits`]. Without faults, it does not depend on the SLO,
-    /// so that another SLO needs no new runs.
-    pub fn limits_to_measure(&self) -> Vec<(Option<String>, Vec<SloLimit>)> {
-        if self.faults.is_empty() {
+    /// Returns the value of [`Scenario::measured_limits`] for one of the scenarios. Without faults, it does
+    /// not depend on the SLO, so that another SLO needs no new runs.
+    pub fn limits_to_measure(&self, scenario: &Scenario) -> Vec<SloLimit> {
+        if scenario.faults.is_empty() {
             return Scenario::default().measured_limits;
         }
-        let named = self.slo.iter().map(|bound| bound.policy.clone());
-        let measure = |policy: Option<String>| {
-            let limits = self.slo_limits_for(policy.as_deref());
-            (policy, limits.iter().filter_map(Limit::measured).collect())
-        };
-        let policies = unique(std::iter::once(None).chain(named));
-        policies.into_iter().map(measure).collect()
+        let limits = self.slo_limits_for(scenario.policy.name());
+        limits.iter().filter_map(Limit::measured).collect()
     }
 }
 
@@ -203,7 +198,7 @@ fn ends(estimate: Interval) -> [f64; 2] {
 impl Point {
     /// Returns the SLO of this point. See [`Study::slo_limits_for`].
     pub fn slo_limits(&self) -> Vec<Limit> {
-        self.study.slo_limits_for(Some(self.config().name()))
+        self.study.slo_limits_for(self.scenario.policy.name())
     }
 
     /// Judges the runs by the SLO, which is the default one if none is stated.
@@ -215,7 +210,7 @@ impl Point {
         let lacks_baseline = |run: &&RunMetrics| match &run.incident {
             Some(incident) => incident.limits.contains(&SloLimit::BaselineP99),
             None => {
-                !self.study.faults.is_empty() && self.slo_limits().contains(&Limit::BaselineP99)
+                !self.scenario.faults.is_empty() && self.slo_limits().contains(&Limit::BaselineP99)
             }
         };
         SloResult {
@@ -248,7 +243,7 @@ impl Point {
 
     /// Returns the result of a limit against which the incident was measured, or `None` if no run has it.
     fn check_excess(&self, limit: &Limit, runs: &[&RunMetrics]) -> Option<SloVerdict> {
-        let measured = self.study.measured_limits_for(self.policy_index);
+        let measured = &self.scenario.measured_limits;
         let index = measured
             .iter()
             .position(|it| Some(*it) == limit.measured())?;

@@ -33,8 +33,8 @@ use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use self::axes::AxisColumn;
+use crate::censor::Censor;
 use crate::results::Results;
-use crate::study::Study;
 
 /// The rows of a point in `quantiles.csv`. They get denser toward the tail, for a logarithmic axis.
 pub const QUANTILES: &[f64] = &[
@@ -225,14 +225,14 @@ fn size_cells(scenario: &Scenario) -> Vec<String> {
 }
 
 /// Returns the cells of [`SIZE_KEYS`] and of the columns `name`, `policy`, `policy_params` and `seed`.
-/// `label` is that of the policy at index `policy`.
-pub fn identifying_cells(study: &Study, policy: usize, label: &str) -> Vec<String> {
-    let mut cells = size_cells(study);
+/// `name` is that of the study, and `label` that of the policy.
+pub fn identifying_cells(name: &str, scenario: &Scenario, label: &str) -> Vec<String> {
+    let mut cells = size_cells(scenario);
     cells.extend([
-        study.name.clone(),
+        name.to_owned(),
         label.to_owned(),
-        study.policies[policy].params(),
-        study.seed.to_string(),
+        scenario.policy.params(),
+        scenario.seed.to_string(),
     ]);
     cells
 }
@@ -245,12 +245,13 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let mut table = Table::new(results, &names, out)?;
     for (number, point) in results.points.iter().enumerate() {
         let (start, verdict, too_short) = (
-            identifying_cells(&point.study, point.policy_index, &point.policy),
+            identifying_cells(&point.study.name, &point.scenario, &point.policy),
             point
                 .verdict()
                 .map_or_else(String::new, |it| it.to_string()),
             point.too_short(),
         );
+        let censor = Censor::new(point);
         for run in &point.runs {
             let values = run.outcome.as_ref().ok();
             let mut cells = start.clone();
@@ -258,19 +259,22 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 run.replication.to_string(),
                 if values.is_some() { "ok" } else { "failed" }.to_owned(),
                 run.outcome.as_ref().err().cloned().unwrap_or_default(),
-                seconds_cell(point.study.duration_ns),
-                values.map_or_else(String::new, |_| seconds_cell(point.study.warmup_ns)),
+                seconds_cell(point.scenario.duration_ns),
+                values.map_or_else(String::new, |_| seconds_cell(point.scenario.warmup_ns)),
                 verdict.clone(),
                 too_short.to_string(),
             ]);
             for &metric in &metrics {
-                let located = values.zip(MetricIndex::resolve(&point.study, metric.into()));
-                let value = located.and_then(|(run, index)| run.value_at(index));
-                cells.push(number_cell(value, metric.is_integer));
+                let located = values.zip(MetricIndex::resolve(&point.scenario, metric.into()));
+                let value = located.and_then(|(run, index)| index.estimate_of_run(run));
+                cells.push(number_cell(
+                    value.map(|value| value.mean),
+                    metric.is_integer,
+                ));
                 if metric.id.can_be_censored() {
-                    let is_growing = located.is_some_and(|(run, index)| index.is_censored(run));
-                    let timeout = value.and_then(|value| point.timeout(metric, value));
-                    cells.push((is_growing || timeout.is_some()).to_string());
+                    let is_censored =
+                        value.is_some_and(|value| censor.read(metric.id, value).is_censored());
+                    cells.push(is_censored.to_string());
                 }
             }
             table.write_row(number, &cells)?;
@@ -284,9 +288,10 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
     let mut table = Table::new(results, &column_names(&QUANTILE_KEYS, &[], &[]), out)?;
     for (number, point) in results.points.iter().enumerate() {
         let estimates = latency_quantiles(&point.run_metrics().collect::<Vec<_>>(), QUANTILES);
+        let censor = Censor::new(point);
         for (quantile, mut estimate) in QUANTILES.iter().zip(estimates) {
-            estimate.is_lower_bound |=
-                !point.is_steady() || point.timeout_at(estimate.mean).is_some();
+            // All percentiles of the latency are censored by the same rule.
+            estimate.is_lower_bound = censor.read(MetricId::LatencyMsP99, estimate).is_censored();
             let mut cells = vec![point.policy.clone(), quantile.to_string()];
             cells.extend(estimate_cells(Some(estimate), false));
             cells.push(estimate.is_lower_bound.to_string());
@@ -317,7 +322,11 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             (point.too_short() || baseline.too_short()).to_string(),
         ];
         for &metric in &metrics {
-            let is_censored = point.is_censored(metric) || baseline.is_censored(metric);
+            let is_censored = [point, baseline].into_iter().any(|point| {
+                point
+                    .read(metric)
+                    .is_some_and(|reading| reading.is_censored())
+            });
             let difference = point.difference(baseline, metric);
             cells.extend(interval_cells(difference.map(|difference| Interval {
                 is_lower_bound: is_censored,
@@ -343,7 +352,7 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
         })
     };
     let is_used = |column: &&PartColumn| {
-        let values = rows().map(|(_, point, run, part)| (column.get)(&point.study, run, part));
+        let values = rows().map(|(_, point, run, part)| (column.get)(&point.scenario, run, part));
         results.needs_column(column.feature, values)
     };
     let columns: Vec<&PartColumn> = parts.columns.iter().filter(is_used).collect();
@@ -360,12 +369,12 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
         let mut cells = vec![point.policy.clone(), run.replication.to_string()];
         for column in &columns {
             cells.push(number_cell(
-                (column.get)(&point.study, run, part),
+                (column.get)(&point.scenario, run, part),
                 column.is_integer,
             ));
         }
         if parts.has_server_names {
-            cells.extend_from_slice(&server_names(&point.study, run, part)[..name_count]);
+            cells.extend_from_slice(&server_names(&point.scenario, run, part)[..name_count]);
         }
         table.write_row(number, &cells)?;
     }
@@ -399,7 +408,7 @@ fn write_histogram_log(results: &Results, mut out: &mut dyn Write) -> io::Result
         .with_max_value_divisor(MILLISECOND as f64)
         .begin_log_with(&mut out, &mut serializer)?;
     for (number, point) in results.points.iter().enumerate() {
-        let window = point.study.window();
+        let window = point.scenario.window();
         let [start, length] = [window.start, window.end - window.start].map(Duration::from_nanos);
         for run in &point.runs {
             let Ok(metrics) = &run.outcome else { continue };

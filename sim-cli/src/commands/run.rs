@@ -89,7 +89,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         files.push(describe_files(out));
     }
     if let Some(log) = &args.log {
-        request_log::write(log, &command.results.points[0].study, &command.input)?;
+        request_log::write(log, &command.results.points[0].scenario, &command.input)?;
         files.push(format!("{} (access log)", log.display()));
     }
     let failed: Vec<_> = command

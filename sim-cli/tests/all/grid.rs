@@ -192,8 +192,8 @@ fn off_is_the_same_as_no_table() {
     assert!(slow_start_off == parse(&[]));
     // It also overrides the default of a proxy, and survives being written.
     let proxy = parse(&[("policy", "aws_alb"), ("health_checks", "off")]);
-    assert!(proxy.balancer(0).health.health_checks.is_none());
-    assert_contains(&proxy.scenario.to_toml(), &["health_checks = \"off\""]);
+    assert!(proxy.first().health.health_checks.is_none());
+    assert_contains(&proxy.first().to_toml(), &["health_checks = \"off\""]);
 }
 
 #[test]

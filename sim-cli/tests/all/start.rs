@@ -114,7 +114,7 @@ fn each_choice_of_the_tour_can_be_shown() {
                 (1..=2).contains(&sides.len()) && sides.iter().all(is_policy),
                 "{name}: {sides:?}"
             );
-            let cost_ns = Job::estimate(&study).cost_ns;
+            let cost_ns = Job::estimate(study.first()).cost_ns;
             assert!(cost_ns < 300_000_000, "{name}, {choice}: {cost_ns} ns");
         }
         assert_eq!(
@@ -136,7 +136,7 @@ fn new_writes_a_valid_file_and_does_not_overwrite() {
     insta::assert_snapshot!("new_summary", sandbox.stdout(new));
     let study = Study::parse(&sandbox.read("fleet.toml"), &[], &|_| Err(String::new()));
     let study = study.expect("valid");
-    assert!((study.arrivals_per_s() / study.capacity_per_s() - 0.525).abs() < 1e-9);
+    assert!((study.first().arrivals_per_s() / study.first().capacity_per_s() - 0.525).abs() < 1e-9);
     insta::assert_snapshot!("new", sandbox.read("fleet.toml"));
     for (arguments, code) in [
         (new.to_owned(), 2),

@@ -250,9 +250,13 @@ impl MetricIndex {
         })
     }
 
-    /// Returns whether the end of the run makes its value a lower bound.
-    pub fn is_censored(self, run: &RunMetrics) -> bool {
-        run.scope(self.scope).is_censored(self.metric)
+    /// Returns the value of one run, without an interval. It is a lower bound if the end of the run cuts it off.
+    pub fn estimate_of_run(self, run: &RunMetrics) -> Option<Interval> {
+        Some(Interval {
+            mean: run.value_at(self)?,
+            half_width: None,
+            is_lower_bound: run.scope(self.scope).is_censored(self.metric),
+        })
     }
 
     /// Estimates the metric in the first runs of `pairs` minus that in the second runs, where it is

@@ -138,7 +138,7 @@ mod tests {
                 "nodes.count = {NODES}\nservers.0.count = {SERVERS}\n\
                  heartbeat.fanout.monitors = 3\n{faults}"
             ));
-            let params = RunParams::new(&scenario, 0, 0);
+            let params = RunParams::new(&scenario, 0);
             let assign = |node| Assignment::new(&params, NodeId(node));
             let mut assignments: Vec<_> = (0..NODES).filter_map(assign).collect();
             let mut subscriptions = Subscriptions::new(&params);

@@ -8,7 +8,7 @@ use lbsim_runner::files::{self, read_error_message};
 use lbsim_runner::memory::AvailableMemory;
 use lbsim_runner::study::{Document, ExtraCheck, Study};
 use lbsim_trace::Traces;
-use sim_core::config::{Arrivals, ConfigError, CustomPolicy};
+use sim_core::config::{Arrivals, ConfigError, CustomPolicy, TraceConfig};
 use sim_core::settings::nearest;
 use sim_core::{RunError, UserError};
 
@@ -121,14 +121,21 @@ pub fn with_trace_statistics(
     file: &Path,
     traces: &Traces,
 ) -> ConfigResult<Study> {
-    if let Arrivals::Trace(trace) = &mut study.scenario.workload.arrivals {
+    if let Arrivals::Trace(trace) = &study.first().workload.arrivals {
         let path = file.with_file_name(&trace.file);
-        let rate = traces.rate(&path, trace, study.scenario.duration_ns);
-        let unreadable = |error| {
-            let cause = RunError::Trace(error).into();
-            vec![ConfigError::from_cause("workload.arrivals.trace", cause)]
+        let rate = traces
+            .rate(&path, trace, study.first().duration_ns)
+            .map_err(|error| {
+                let cause = RunError::Trace(error).into();
+                vec![ConfigError::from_cause("workload.arrivals.trace", cause)]
+            })?;
+        let measured = TraceConfig {
+            rate: trace.rate.or(Some(rate)),
+            ..trace.clone()
         };
-        trace.rate = trace.rate.or(Some(rate.map_err(unreadable)?));
+        for scenario in study.scenarios_mut() {
+            scenario.workload.arrivals = Arrivals::Trace(measured.clone());
+        }
     }
     let error = AvailableMemory::now().and_then(|memory| study.check_fits(memory.total_bytes));
     error.map_or(Ok(study), |error| Err(vec![error]))

@@ -121,7 +121,7 @@ mod tests {
         for earlier in [stated, ("policy", "aws_alb")] {
             let expected = parse_with(&[earlier]).expect("valid");
             let actual = parse_with(&[earlier, ("health_checks", "on")]).expect("valid");
-            assert_eq!(actual.balancer(0), expected.balancer(0));
+            assert_eq!(actual.first().health, expected.first().health);
         }
     }
 

@@ -27,8 +27,8 @@ const MAX_ERRORS: usize = 50;
 pub struct PlannedPoint {
     /// The number of the combination.
     pub combination: u64,
-    /// The index of the policy in the scenario.
-    pub policy: u32,
+    /// The position of the policy among those of the combination, by which a baseline pairs points.
+    pub position: u32,
     /// The label of the policy: its name, and the settings that tell it from its other variants.
     pub label: String,
     /// The index of the run spec that produces the results of this point.
@@ -156,7 +156,7 @@ impl SweepFile {
             let free =
                 axes.filter(|(axis, _)| axis.keys.iter().all(|k| condition_on(&k.key).is_none()));
             let free: Vec<usize> = free.map(|(_, value)| value).collect();
-            (free, (!by_label).then_some(point.policy))
+            (free, (!by_label).then_some(point.position))
         };
         let mut baselines = BTreeMap::new();
         for (number, point) in (0..).zip(points.iter()) {

@@ -28,7 +28,7 @@ static BINARY_DIGEST: LazyLock<String> = LazyLock::new(|| {
         .unwrap_or_default()
 });
 
-/// Returns the ID of a scenario that has one policy. `trace` is the digest of its trace file.
+/// Returns the ID of a scenario. `trace` is the digest of its trace file.
 pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
     let mut canonical = scenario.without_inert_settings();
     if let Arrivals::Trace(trace) = &mut canonical.workload.arrivals {
@@ -38,19 +38,14 @@ pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
         trace.length_ns = None;
     }
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    let is_custom = |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Custom(_));
-    let binary = scenario
-        .policies
-        .iter()
-        .any(is_custom)
-        .then(|| LazyLock::force(&BINARY_DIGEST));
+    let is_custom = matches!(scenario.policy.underlying(), PolicyConfig::Custom(_));
+    let binary = is_custom.then(|| LazyLock::force(&BINARY_DIGEST));
     value_digest(&(SCHEMA, ENGINE, metrics, canonical, trace, binary))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::study::Study;
-    use sim_core::config::PolicyConfig;
+
     use sim_core::model::distribution::ServiceDistribution;
 
     use super::*;
@@ -68,7 +63,7 @@ mod tests {
                 faults = [{{ at = '1s', fail_fast = {{ servers = '0..1', checks = '{checks}' }} }}]"
             );
             scenario_id(
-                &Study::parse(&text, &[], &|_| unreachable!()).expect("valid"),
+                &Scenario::parse(&text, &[], &|_| unreachable!()).expect("valid"),
                 None,
             )
         };
@@ -86,10 +81,7 @@ mod tests {
             scenario_id(&scenario, None)
         };
         assert_ne!(changed(|s| s.seed = 2), id);
-        assert_ne!(
-            changed(|s| s.policies.extend(PolicyConfig::named("lowest_latency"))),
-            id
-        );
+        assert_ne!(changed(|s| s.policy = Scenario::default().policy), id);
         // The mean changes by less than a nanosecond.
         let service = |s: &mut Scenario| {
             s.servers[0].service_time = ServiceDistribution::Exponential {

@@ -33,7 +33,7 @@ pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
     let mut table = Table::new(results, &column_names(&keys, &[], &[]), out)?;
     for (number, point) in results.points.iter().enumerate() {
         for run in &point.runs {
-            let mut cells = size_cells(&point.study);
+            let mut cells = size_cells(&point.scenario);
             cells.extend([
                 point.policy.clone(),
                 run.replication.to_string(),

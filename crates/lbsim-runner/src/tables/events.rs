@@ -35,7 +35,7 @@ pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
     names.extend(EVENT_COLUMNS.iter().map(|column| column.name.to_owned()));
     let mut table = Table::new(results, &names, out)?;
     for (number, point) in results.points.iter().enumerate() {
-        let scenario: &Scenario = &point.study;
+        let scenario: &Scenario = &point.scenario;
         for run in point.details() {
             for (index, event) in scenario.events().iter().enumerate() {
                 let mut cells = vec![

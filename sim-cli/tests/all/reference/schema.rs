@@ -35,8 +35,9 @@ fn every_example_is_valid() {
     let validate = validator();
     for sample in files::samples(SCENARIOS) {
         let study = Study::parse(sample.text, &[], &|name| Err(name.to_owned()));
-        let complete = format!("name = 'x'\n{}", study.expect(sample.name).to_toml());
-        for text in [sample.text, &complete] {
+        assert_eq!(validate(sample.text), Ok(()), "{}", sample.name);
+        for scenario in study.expect(sample.name).scenarios {
+            let text = &format!("name = 'x'\n{}", scenario.to_toml());
             assert_eq!(validate(text), Ok(()), "{}", sample.name);
         }
     }

@@ -55,11 +55,7 @@ impl Deref for BehaviorParams {
 
 impl BehaviorParams {
     /// Returns `None` for a plain FIFO server at constant speed.
-    pub(super) fn new(
-        scenario: &Scenario,
-        policy: usize,
-        group: &ServerGroup,
-    ) -> Option<Box<Self>> {
+    pub(super) fn new(scenario: &Scenario, group: &ServerGroup) -> Option<Box<Self>> {
         let behavior = &group.behavior;
         if *behavior == ServerBehavior::default() {
             return None;
@@ -111,7 +107,7 @@ impl BehaviorParams {
                         },
                         miss: miss_penalty.sampler(),
                         initial: scenario
-                            .steady_cache(group, &scenario.policies[policy])
+                            .steady_cache(group)
                             .filter(|_| *starts_warm)
                             .map(InitialEntries::new),
                     }

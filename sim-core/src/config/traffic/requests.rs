@@ -79,10 +79,7 @@ impl Scenario {
         for (index, kind) in self.requests.iter().enumerate() {
             let key = format!("requests.{index}");
             let is_taken = self.kind_names().filter(|name| *name == kind.name).count() > 1
-                || self
-                    .policies
-                    .iter()
-                    .any(|policy| policy.name() == kind.name);
+                || self.policy.name() == kind.name;
             let message = ErrorMessage::new("is not a valid name for a request class").allowed(
                 "1 to 100 letters, digits, `-` and `_`; not `default`, or \
                  the name of a policy or another class",

@@ -21,13 +21,12 @@ use std::fmt;
 use std::iter::Sum;
 use std::sync::{Mutex, PoisonError};
 
-use crate::config::{PolicyConfig, Scenario, ServerGroup};
+use crate::config::{Scenario, ServerGroup};
 use crate::messages::Heartbeat;
 use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
 use crate::model::control_traffic::ControlTraffic;
 use crate::model::result::{RunResult, SeriesBin, ServerResult};
 use crate::node::health::checks::CHECK_BYTES;
-use crate::util::format::disambiguate;
 use crate::util::statistics::Direction;
 use crate::util::time::{MILLISECOND, Nanos};
 
@@ -502,9 +501,4 @@ const REPLICATION_KEY: KeyColumn = key(
 /// that knows its metric uses [`MetricId`] instead.
 pub fn metric(name: &str) -> Option<&'static Metric> {
     MetricRef::parse(name).map(MetricRef::metric)
-}
-
-/// Returns a distinct label for each policy of a scenario. A repeated name becomes `<name>-2`.
-pub fn policy_labels(scenario: &Scenario) -> Vec<String> {
-    disambiguate(scenario.policies.iter().map(PolicyConfig::name))
 }

@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn nodes_share_a_table_that_only_additions_and_removals_change() {
         let scenario = base_scenario_with("servers.0.count = 3\nfaults.0.add.count = 2");
-        let context = RunParams::new(&scenario, 0, 0).context;
+        let context = RunParams::new(&scenario, 0).context;
         let builds = Arc::new(Mutex::new(Vec::new()));
         let mut nodes = [(); 2].map(|()| {
             let builds = Arc::clone(&builds);
