@@ -1,6 +1,8 @@
 //! Tests that every format yields the same five requests, and that ambiguous lines are parsed
 //! correctly.
 
+use sim_core::model::trace::TraceField;
+
 use super::*;
 
 /// Five requests in one log format.
@@ -129,6 +131,7 @@ fn describe(log: &LogFormat, line: &str) -> String {
 #[test]
 fn lines_are_parsed_as_in_the_table() {
     let cases: toml::Table = include_str!("tests.toml").parse().expect("TOML");
+    let mut failures = Vec::new();
     for case in cases["log"].as_array().expect("a list") {
         let text = case["text"].as_str().expect("a text");
         let unit_ns = case.get("unit").and_then(|name| unit(name.as_str()?));
@@ -140,12 +143,27 @@ fn lines_are_parsed_as_in_the_table() {
                 .as_ref()
                 .map_or_else(|e| format!("error: {e}"), |log| describe(log, line));
             let mut words = expected.as_str().expect("a text").split(' ');
-            assert!(
-                words.all(|word| actual.split(' ').any(|other| other == word)),
-                "{line}: {actual}, not {expected}"
-            );
+            if !words.all(|word| actual.split(' ').any(|other| other == word)) {
+                failures.push(format!("{line}: {actual}, not {expected}"));
+            }
         }
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn a_stated_service_time_replaces_the_durations_of_different_objects() {
+    let line = r#"{"time":1795514400.137,"http":{"elapsed_ms":50},"db":{"duration_ms":3}}"#;
+    let config = TraceConfig {
+        service_time: TraceField::Named("http.elapsed_ms".to_owned()),
+        ..TraceConfig::default()
+    };
+    let log = LogFormat::recognize(line, &config).expect("the field is stated");
+    let arrived_ns = parse(&log, line).arrived_ns();
+    assert_eq!(arrived_ns, (TEN_MS + 137 - 50) * 1_000_000);
+
+    let error = LogFormat::recognize(line, &TraceConfig::default()).expect_err("it is not stated");
+    assert!(error.fix().expect("a fix").contains("service_time=FIELD"));
 }
 
 #[test]
