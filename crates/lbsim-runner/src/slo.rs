@@ -22,6 +22,7 @@ use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
 
 use sim_core::util::statistics::Interval;
 
+use crate::censor::Censor;
 use crate::results::Point;
 use crate::study::{Expectation, Study};
 
@@ -235,10 +236,23 @@ impl Point {
             self.incident()?.limits.iter().find_map(|it| it.budget())?;
             self.downtime()?.interval_s
         } else {
-            let estimate = MetricRef::parse(&bound.metric).and_then(|it| self.estimate(it));
-            estimate.map_or([f64::NEG_INFINITY, f64::INFINITY], ends)
+            self.ends_of_metric(&bound.metric)
         };
         Some(SloVerdict::from_ends(ends.map(|end| bound.accepts(end))))
+    }
+
+    /// Returns the ends of the interval of the metric with this name. A percentile that is a timeout
+    /// stands for requests without a response, so it exceeds every limit.
+    fn ends_of_metric(&self, name: &str) -> [f64; 2] {
+        let Some(estimate) = MetricRef::parse(name).and_then(|metric| self.estimate(metric)) else {
+            return [f64::NEG_INFINITY, f64::INFINITY];
+        };
+        match MetricId::from_name(name) {
+            Some(id) if Censor::new(self).read(id, estimate).timeout.is_some() => {
+                [f64::INFINITY; 2]
+            }
+            _ => ends(estimate),
+        }
     }
 
     /// Returns the result of a limit against which the incident was measured, or `None` if no run has it.
