@@ -11,6 +11,8 @@ mod cell_files;
 mod error_handling;
 #[path = "../../tests/all/recorded_cells.rs"]
 mod recorded_cells;
+#[path = "../../../sim-core/src/tests/scope.rs"]
+mod scope;
 
 use std::net::SocketAddrV4;
 

@@ -10,7 +10,7 @@ use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::{MetricId, RunMetrics, Simulation};
 
-use crate::accuracy_page::{PAGE, assert_quoted, check_table, is_complete};
+use crate::accuracy_page::{PAGE, assert_quoted, check_table, simulates_all_runs};
 use crate::cell_files::read_rows;
 
 /// The time until every load balancer has heard of every server, in seconds.
@@ -243,7 +243,7 @@ fn format_summary(comparisons: &[Comparison]) -> String {
 #[test]
 fn gossip_matches_real_chitchat() {
     let mut recordings: Vec<Recording> = read_rows("chitchat.csv");
-    if !is_complete() {
+    if !simulates_all_runs() {
         let smallest = recordings[0].members;
         recordings.retain(|it| it.members == smallest);
     }
@@ -253,7 +253,7 @@ fn gossip_matches_real_chitchat() {
         .collect();
     comparisons.iter().for_each(assert_within_bounds);
     check_table("chitchat", &format_table(&comparisons));
-    if is_complete() {
+    if simulates_all_runs() {
         assert_quoted(&format_summary(&comparisons), &[PAGE]);
     }
 }

@@ -9,9 +9,10 @@ use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
 use toml::Table;
 
-use crate::accuracy_page::{PAGE, assert_quoted, is_complete};
+use crate::accuracy_page::{PAGE, assert_quoted};
 use crate::cell_files::{build_scenario, is_named, read_cells, read_rows, tolerance};
 use crate::recorded_cells::{Cell, RealProxy, parse_scenario};
+use crate::scope::is_sampled;
 
 /// The measured columns of a recording. Each is a percentage of the requests.
 const METRICS: [&str; 3] = ["failed_percent", "extra_percent", "duplicate_percent"];
@@ -144,7 +145,7 @@ pub fn check_file(proxy: Option<&RealProxy>, name: &str) {
             None => is_named(&name),
         }
     });
-    if proxy.is_none() && !is_complete() && std::env::var_os("LBSIM_CASE").is_none() {
+    if proxy.is_none() && is_sampled() {
         recordings = recordings.into_iter().step_by(5).collect();
     }
     // A real run takes seconds, so any idle thread must be able to take the next one.

@@ -11,6 +11,8 @@ mod mechanisms;
 mod proxies;
 mod recorded_cells;
 mod scale;
+#[path = "../../../sim-core/src/tests/scope.rs"]
+mod scope;
 mod selftest;
 mod serf;
 mod validation;

@@ -10,7 +10,7 @@ use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
 use toml::Value;
 
-use crate::accuracy_page::{check_table, is_complete};
+use crate::accuracy_page::{check_table, simulates_all_runs};
 use crate::cell_files::{read_cells, read_rows};
 use crate::recorded_cells::parse_scenario;
 
@@ -125,7 +125,11 @@ fn check_recording(name: &str) {
         format!("|---|{}", "--:|".repeat(file.header.len() - 1)),
     ];
     let mut unexpected = Vec::new();
-    for row in file.rows.iter().filter(|row| row.always || is_complete()) {
+    for row in file
+        .rows
+        .iter()
+        .filter(|row| row.always || simulates_all_runs())
+    {
         let comparisons = compare(&file, row, &measurements);
         let mut cells = vec![
             row.title.clone(),

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::util::format::unique;
 
-use crate::accuracy_page::{PAGE, assert_quoted, check_table, is_complete};
+use crate::accuracy_page::{PAGE, assert_quoted, check_table, simulates_all_runs};
 use crate::cell_files::{ABSOLUTE_TOLERANCE, build_scenario, read_cells, read_rows, tolerance};
 
 /// The tests whose error rates the accuracy page shows. Proxies differ most in them.
@@ -130,10 +130,10 @@ fn format_error_rates(runs: &[Comparison]) -> Vec<String> {
 fn error_rates_match_real_proxies() {
     let is_shown = |recording: &Recording| SHOWN_TESTS.contains(&recording.test.as_str());
     let mut recordings: Vec<Recording> = read_rows("proxies/runs.csv");
-    recordings.retain(|recording| is_complete() || is_shown(recording));
+    recordings.retain(|recording| simulates_all_runs() || is_shown(recording));
     let runs: Vec<Comparison> = recordings.into_par_iter().map(Recording::compare).collect();
     check_table("error-rates", &format_error_rates(&runs));
-    if !is_complete() {
+    if !simulates_all_runs() {
         return;
     }
     for run in runs.iter().filter(|run| !is_shown(&run.real)) {

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use lbsim_report::format::number::count;
 use sim_core::{MetricId, Simulation};
 
-use crate::accuracy_page::{check_table, is_complete};
+use crate::accuracy_page::{check_table, simulates_all_runs};
 
 /// Returns the mean of a recorded metric.
 fn real(members: u32, setting: &str, metric: &str) -> f64 {
@@ -65,7 +65,7 @@ fn membership_matches_real_serf() {
     ];
     for members in [8, 16, 32, 64]
         .into_iter()
-        .take(if is_complete() { 4 } else { 1 })
+        .take(if simulates_all_runs() { 4 } else { 1 })
     {
         // Returns the cell of the table.
         let compare = |setting: &str, metric: &str, simulated: f64, ratios: RangeInclusive<f64>| {

@@ -3,6 +3,7 @@
 //! Each error is injected into the scenario of a case, as if the simulator had a bug, while the
 //! known values stay the same. `bench-harness selftest` shows the converse: that correct runs agree.
 
+use crate::scope::is_campaign;
 use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::rule::Agreement;
 use bench_harness::validate::table::{Case, cases};
@@ -68,11 +69,7 @@ fn small_errors_are_detected() {
             "mean_active",
         ),
     ];
-    let count = if std::env::var_os("LBSIM_CAMPAIGN").is_some() {
-        errors.len()
-    } else {
-        1
-    };
+    let count = if is_campaign() { errors.len() } else { 1 };
     for (name, from, to, metric) in errors.into_iter().take(count) {
         let mut case = case(name);
         let body = &mut case.template.body;
