@@ -19,7 +19,7 @@ use std::net::SocketAddrV4;
 
 use sim_core::config::Scenario;
 use sim_core::config::params::RunParams;
-use sim_core::engine::requests::{self, Request};
+use sim_core::engine::load_generator::{self, Request};
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::Counts;
 use sim_core::util::time::{MILLISECOND, Nanos};
@@ -65,7 +65,7 @@ impl<'a> Trial<'a> {
     pub fn new(scenario: &Scenario, trace: &[TraceRecord], launch: Launch<'a>) -> Self {
         let params = RunParams::new(scenario, 0);
         Self {
-            requests: requests::generate(scenario, &params, trace),
+            requests: load_generator::generate(scenario, &params, trace),
             params,
             launch,
             style: ResponseStyle::default(),

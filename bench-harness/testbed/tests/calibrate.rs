@@ -178,7 +178,7 @@ fn detection_time_ns(
     });
     let notices: Vec<(u32, Nanos)> = notices.collect();
     let changes = params
-        .plan
+        .fault_schedule
         .servers
         .iter()
         .filter(|event| is_selected(event.change));

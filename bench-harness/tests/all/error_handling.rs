@@ -67,7 +67,7 @@ fn simulate_run(scenario: &Scenario, replication: u32) -> [f64; 3] {
             .unwrap_or(0.0)
     };
     // A hung server receives requests, but one that has exited does not.
-    let changes = RunParams::new(scenario, 0).plan.servers;
+    let changes = RunParams::new(scenario, 0).fault_schedule.servers;
     let exit = ServerChange::Crash(CrashMode::Exit);
     let refused = if changes.iter().any(|planned| planned.change == exit) {
         value("dispatched_dead_total")

@@ -34,7 +34,7 @@ impl Rendezvous {
         let Fanout::Monitors(count) = params.heartbeat.fanout else {
             return None;
         };
-        let exists = |&node: &u32| !joins_later(&params.plan.nodes, node);
+        let exists = |&node: &u32| !joins_later(&params.fault_schedule.nodes, node);
         Some(Self {
             hasher: params.hasher,
             count: count as usize,

@@ -71,7 +71,7 @@ impl ResponseReporter {
 
     /// Returns the factors of the `lie` fault that `server` has at `at_ns`. Times must not decrease.
     fn lie_at(&mut self, params: &RunParams, server: ServerId, at_ns: Nanos) -> Option<[f64; 2]> {
-        while let Some(planned) = params.plan.heartbeats.get(self.next_fault)
+        while let Some(planned) = params.fault_schedule.heartbeats.get(self.next_fault)
             && planned.quantum <= at_ns / params.ticks.quantum_ns
         {
             if let HeartbeatChange::Lie(lie) = planned.change

@@ -76,13 +76,13 @@ impl RunParams {
     /// request metric counts it.
     #[inline]
     pub(crate) const fn is_bad_request(&self, work: Work) -> bool {
-        self.plan.bad_requests.includes(work)
+        self.fault_schedule.bad_requests.includes(work)
     }
 
     /// Returns how servers respond to the request with this work if it is a bad request.
     #[inline]
     pub fn bad_response(&self, work: Work) -> Option<BadResponse> {
-        self.plan.bad_requests.response(work)
+        self.fault_schedule.bad_requests.response(work)
     }
 
     /// Returns whether the request with this work and this arrival time is safe to repeat.
