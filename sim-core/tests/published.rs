@@ -40,8 +40,8 @@ impl Node {
         let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).unwrap();
         let params = RunParams::new(&scenario, 0);
         let mut stream = stream(1, 0, Purpose::Policy, 0);
-        let policy = PolicyState::new(&params, NodeId(0), &mut stream);
-        let view = View::new(&params, params.policy.corrects_reported_load());
+        let policy = PolicyState::new(&params.context, NodeId(0), &mut stream);
+        let view = View::new(&params.context, params.context.policy.corrects_reported_load());
         Self {
             params,
             view,
@@ -52,7 +52,11 @@ impl Node {
     }
 
     fn try_choose(&mut self) -> Option<u32> {
-        let freshness = Freshness::new(&self.params.ticks, 0, self.params.heartbeat_timeout_ns);
+        let freshness = Freshness::new(
+            &self.params.context.ticks,
+            0,
+            self.params.context.heartbeat_timeout_ns,
+        );
         let candidates = Candidates::new(&self.view, &freshness, self.at_ns, None);
         self.policy
             .choose(&candidates, &mut self.stream)

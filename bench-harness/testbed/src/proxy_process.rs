@@ -103,7 +103,7 @@ pub fn run(trials: &[Trial<'_>]) -> io::Result<Vec<TrialResult>> {
     let mut processes = Vec::new();
     let mut balancers = Vec::new();
     for (index, trial) in trials.iter().enumerate() {
-        let addresses = (0..trial.params.nodes).map(|_| free_proxy_address());
+        let addresses = (0..trial.params.context.nodes).map(|_| free_proxy_address());
         let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
         let testbed = Testbed::new(trial, addresses.clone())?;
         for address in addresses {

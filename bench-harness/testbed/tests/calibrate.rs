@@ -183,7 +183,7 @@ fn detection_time_ns(
         .iter()
         .filter(|event| is_selected(event.change));
     let changes = changes.flat_map(|event| {
-        (event.first..event.end).map(|id| (id, event.quantum * params.ticks.quantum_ns))
+        (event.first..event.end).map(|id| (id, event.quantum * params.context.ticks.quantum_ns))
     });
     let after = |(id, at_ns)| {
         notices

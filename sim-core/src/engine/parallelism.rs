@@ -95,7 +95,7 @@ impl Parallelism {
         let threads = threads.max(1);
         Self {
             ranges: threads,
-            workers: threads.min(params.nodes as usize),
+            workers: threads.min(params.context.nodes as usize),
             ..Self::SINGLE_THREAD
         }
     }

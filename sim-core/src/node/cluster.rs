@@ -62,7 +62,7 @@ impl ClusterView {
     pub(crate) fn new(params: &RunParams, node: NodeId, statuses: &NodeStatuses) -> Self {
         let protocol = params.membership.is_some().then(|| {
             Box::new(Protocol {
-                membership: Membership::new(node.0, params.nodes),
+                membership: Membership::new(node.0, params.context.nodes),
                 stream: params.node_stream(Purpose::Membership, node),
                 out: MembershipOutput::default(),
                 due: u64::MAX,
@@ -212,8 +212,8 @@ impl ClusterView {
         for (to, message) in out.messages.drain(..) {
             let transmission =
                 Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
-            counters.members.messages += transmission.packets;
-            counters.members.bytes += transmission.bytes;
+            counters.result.members.messages += transmission.packets;
+            counters.result.members.bytes += transmission.bytes;
             outbox.send(
                 params,
                 counters,
@@ -226,15 +226,16 @@ impl ClusterView {
         for event in out.events.drain(..) {
             match event {
                 MembershipEvent::Suspected(node) if statuses.is_up(node) => {
-                    counters.members.false_suspicions += 1;
+                    counters.result.members.false_suspicions += 1;
                 }
                 MembershipEvent::Suspected(node) => {
                     counters
+                        .result
                         .suspicions
-                        .push((node, *quantum * params.ticks.quantum_ns));
+                        .push((node, *quantum * params.context.ticks.quantum_ns));
                 }
                 MembershipEvent::Died(node) => {
-                    counters.members.false_deaths += u64::from(statuses.is_up(node));
+                    counters.result.members.false_deaths += u64::from(statuses.is_up(node));
                 }
                 MembershipEvent::Joined(node) if std::mem::take(is_new) => {
                     *first_contact = Some(node);

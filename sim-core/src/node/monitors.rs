@@ -36,9 +36,9 @@ impl Rendezvous {
         };
         let exists = |&node: &u32| !joins_later(&params.fault_schedule.nodes, node);
         Some(Self {
-            hasher: params.hasher,
+            hasher: params.context.hasher,
             count: count as usize,
-            nodes: (0..params.nodes).filter(exists).collect(),
+            nodes: (0..params.context.nodes).filter(exists).collect(),
         })
     }
 
@@ -74,7 +74,7 @@ impl Assignment {
         let choice = Rendezvous::initial(params)?;
         let exists = choice.nodes.contains(&node.0);
         let is_assigned = |&server: &u32| exists && choice.is_monitor(node.0, server);
-        let servers: Vec<u32> = (0..params.servers).filter(is_assigned).collect();
+        let servers: Vec<u32> = (0..params.context.servers).filter(is_assigned).collect();
         Some(Self {
             node: node.0,
             choice,
@@ -93,7 +93,7 @@ impl Assignment {
         }
         self.choice.nodes = nodes;
         let (before, changed_before) = (std::mem::take(&mut self.servers), self.changed.len());
-        for server in 0..params.servers {
+        for server in 0..params.context.servers {
             let is_assigned = self.choice.is_monitor(self.node, server);
             if is_assigned {
                 self.servers.push(server);

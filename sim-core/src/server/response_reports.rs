@@ -37,7 +37,7 @@ impl ResponseReporter {
         status: Status,
         at_ns: Nanos,
     ) -> ResponseReport {
-        let mut heartbeat = snapshot.to_heartbeat(server, at_ns / params.ticks.quantum_ns);
+        let mut heartbeat = snapshot.to_heartbeat(server, at_ns / params.context.ticks.quantum_ns);
         if status == Status::Ok {
             let values = &mut heartbeat.values;
             values.active = values.active.min(values.capacity.saturating_sub(1));
@@ -72,7 +72,7 @@ impl ResponseReporter {
     /// Returns the factors of the `lie` fault that `server` has at `at_ns`. Times must not decrease.
     fn lie_at(&mut self, params: &RunParams, server: ServerId, at_ns: Nanos) -> Option<[f64; 2]> {
         while let Some(planned) = params.fault_schedule.heartbeats.get(self.next_fault)
-            && planned.quantum <= at_ns / params.ticks.quantum_ns
+            && planned.quantum <= at_ns / params.context.ticks.quantum_ns
         {
             if let HeartbeatChange::Lie(lie) = planned.change
                 && (planned.first..planned.end).contains(&server.0)

@@ -73,27 +73,34 @@ impl Agreement {
             known_ns,
         } in &mut self.pending
         {
-            let elapsed_ns = (quantum - change.quantum) * params.ticks.quantum_ns;
+            let elapsed_ns = (quantum - change.quantum) * params.context.ticks.quantum_ns;
             let is_observer = |node: u32| node != change.node && statuses.is_up(node);
             let knows =
                 |node: u32| nodes[node as usize].considers_alive(change.node) == change.is_up;
-            if first_ns.is_none() && (0..params.nodes).any(|node| is_observer(node) && knows(node))
+            if first_ns.is_none()
+                && (0..params.context.nodes).any(|node| is_observer(node) && knows(node))
             {
                 *first_ns = Some(elapsed_ns);
             }
-            while *observer < params.nodes && (!is_observer(*observer) || knows(*observer)) {
+            while *observer < params.context.nodes && (!is_observer(*observer) || knows(*observer))
+            {
                 *observer += 1;
             }
-            *known_ns = (*observer == params.nodes).then_some(elapsed_ns);
+            *known_ns = (*observer == params.context.nodes).then_some(elapsed_ns);
         }
         self.ended.extend(
             self.pending
                 .extract_if(.., |progress| progress.known_ns.is_some()),
         );
         if was_forming && !is_forming(&self.pending) {
-            self.formed_ns = Some(quantum * params.ticks.quantum_ns);
+            self.formed_ns = Some(quantum * params.context.ticks.quantum_ns);
         }
-        self.update_observers(params, quantum * params.ticks.quantum_ns, statuses, nodes);
+        self.update_observers(
+            params,
+            quantum * params.context.ticks.quantum_ns,
+            statuses,
+            nodes,
+        );
     }
 
     /// Records the pauses of nodes, and the ends of pauses and partitions, that all observers know of.
@@ -168,7 +175,7 @@ impl Agreement {
                 result.changes_missed += 1;
             }
             let cause = params.events.iter().position(|event| {
-                event.at_ns == change.quantum * params.ticks.quantum_ns
+                event.at_ns == change.quantum * params.context.ticks.quantum_ns
                     && event.is_up() == change.is_up
                     && event.nodes.iter().any(|ids| ids.contains(&change.node))
             });
