@@ -94,14 +94,15 @@ impl HelpTexts {
     /// Returns the option that a user probably means by `name`.
     fn intended_option(&self, name: &str) -> Option<&str> {
         let mut synonyms = self.synonyms.iter();
-        let (option, _) = synonyms.find(|(_, names)| names.split(' ').any(|it| it == name))?;
+        let (option, _) =
+            synonyms.find(|(_, names)| names.split(' ').any(|alias| alias == name))?;
         Some(option)
     }
 
     /// Returns what to use in place of the command or option `name`.
     fn tip(&self, name: &str) -> Option<String> {
         let mut tips = self.tips.iter();
-        match tips.find(|(names, _)| names.split(' ').any(|it| it == name)) {
+        match tips.find(|(names, _)| names.split(' ').any(|alias| alias == name)) {
             Some((_, tip)) => Some(tip.clone()),
             None => Some(format!("the option is {}", self.intended_option(name)?)),
         }
@@ -111,7 +112,7 @@ impl HelpTexts {
 /// Builds the command-line parser of `lbsim`, with a short help for `-h` and a complete one for `--help`.
 pub fn command() -> clap::Command {
     let texts = HelpTexts::load();
-    let command = Command::command().mut_subcommands(|it| with_help(it, &texts));
+    let command = Command::command().mut_subcommands(|subcommand| with_help(subcommand, &texts));
     let examples = section(&command, "Examples", &texts.examples[command.get_name()]);
     let exit_codes = EXIT_CODES.map(|(code, meaning)| format!("{code:<5}{meaning}"));
     let exit_codes = section(&command, "Exit codes", &exit_codes.join("\n"));
@@ -131,7 +132,7 @@ fn section(command: &clap::Command, title: &str, lines: &str) -> String {
 fn with_help(command: clap::Command, texts: &HelpTexts) -> clap::Command {
     let examples = &texts.examples[command.get_name()];
     let first_example = examples.split("\n\n").next().unwrap_or_default();
-    let [short, long] = [first_example, examples].map(|it| section(&command, "Examples", it));
+    let [short, long] = [first_example, examples].map(|text| section(&command, "Examples", text));
     let Some(main_options) = texts.short.get(command.get_name()) else {
         return command.after_help(long);
     };
@@ -160,7 +161,9 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
         return usage;
     };
     let has_option = |command: &&clap::Command| {
-        let visible = command.get_arguments().filter(|it| !it.is_hide_set());
+        let visible = command
+            .get_arguments()
+            .filter(|argument| !argument.is_hide_set());
         let mut names = visible.filter_map(clap::Arg::get_long);
         names.any(|name| option.strip_prefix("--") == Some(name))
     };

@@ -41,7 +41,10 @@ impl Node {
         let params = RunParams::new(&scenario, 0);
         let mut stream = stream(1, 0, Purpose::Policy, 0);
         let policy = PolicyState::new(&params.context, NodeId(0), &mut stream);
-        let view = View::new(&params.context, params.context.policy.corrects_reported_load());
+        let view = View::new(
+            &params.context,
+            params.context.policy.corrects_reported_load(),
+        );
         Self {
             params,
             view,

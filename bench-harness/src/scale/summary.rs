@@ -40,7 +40,7 @@ pub fn table(rows: &[Row<'_>]) -> String {
                 .find(is_cell)
                 .map_or_else(String::new, format_time)
         };
-        let sizes = [setup.servers, setup.nodes, setup.threads].map(|it| count(it.into()));
+        let sizes = [setup.servers, setup.nodes, setup.threads].map(|size| count(size.into()));
         let labels = [setup.workload.name()].into_iter().chain(sizes);
         table.push(labels.chain(policies.iter().map(time)));
     }
@@ -131,7 +131,9 @@ mod tests {
         ];
         let text = table(&rows(&trials));
         let lines = text.lines().skip(2);
-        let cells: Vec<Vec<&str>> = lines.map(|it| it.split_whitespace().collect()).collect();
+        let cells: Vec<Vec<&str>> = lines
+            .map(|line| line.split_whitespace().collect())
+            .collect();
         let expected = [
             &["uniform", "5,000", "1", "1", "1,700"][..],
             &["uniform", "5,000", "1", "2", "(1.7x)", "1,000"],

@@ -21,7 +21,9 @@ pub fn screen(selftest: &Selftest<'_>, only_failures: bool) -> String {
         table(&listed)
     };
     let fleets = selftest.coverage.iter();
-    let fleets: Vec<&Coverage> = fleets.filter(|it| !only_failures || !it.passes()).collect();
+    let fleets: Vec<&Coverage> = fleets
+        .filter(|fleet| !only_failures || !fleet.passes())
+        .collect();
     format!("{table}{}{}", coverage_table(&fleets), summary(selftest))
 }
 
@@ -112,10 +114,17 @@ fn status(check: &TargetResult) -> String {
 
 fn summary(selftest: &Selftest<'_>) -> Facts {
     let checks = selftest.checks.iter();
-    let passed = checks.clone().filter(|it| it.verdict == Agreement::Pass);
+    let passed = checks
+        .clone()
+        .filter(|check| check.verdict == Agreement::Pass);
     let repeated = checks.filter(|check| check.round > 1).count();
     let status = outcome(selftest.passed);
-    let passed = passed.count() + selftest.coverage.iter().filter(|it| it.passes()).count();
+    let passed = passed.count()
+        + selftest
+            .coverage
+            .iter()
+            .filter(|fleet| fleet.passes())
+            .count();
     let total = selftest.required + selftest.coverage.len();
     let [passed, total] = [passed, total].map(|n| count(n as f64));
     let result = format!("{status}: {passed} of {total} simulated values match the expected ones");

@@ -136,7 +136,9 @@ pub fn run(trials: &[Trial<'_>]) -> io::Result<Vec<TrialResult>> {
         let mut results = Vec::new();
         for (index, thread) in threads.into_iter().enumerate() {
             let (mut result, begin) = thread.join().expect("no panic")?;
-            let of_trial = processes.iter_mut().filter(|it| it.trial == index);
+            let of_trial = processes
+                .iter_mut()
+                .filter(|process| process.trial == index);
             result.log = of_trial
                 .flat_map(ProxyProcess::end)
                 .map(|(at, line)| ((at - begin).as_nanos() as Nanos, line))

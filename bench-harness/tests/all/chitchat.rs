@@ -161,19 +161,23 @@ fn compare(recordings: &[Recording]) -> Comparison {
         members: cluster.members,
         loss: cluster.loss,
         median_ms: means(
-            |it| it.convergence_ms_p50,
+            |run| run.convergence_ms_p50,
             &steady,
             MetricId::ConvergenceMsP50,
         ),
         p99_ms: means(
-            |it| it.convergence_ms_p99,
+            |run| run.convergence_ms_p99,
             &steady,
             MetricId::ConvergenceMsP99,
         ),
-        detection_ms: means(|it| it.detection_ms_mean, &stops, MetricId::DetectionMsMean),
-        bytes_per_s: means(|it| it.peer_bytes_per_s, &steady, MetricId::PeerBytesPerS),
+        detection_ms: means(
+            |run| run.detection_ms_mean,
+            &stops,
+            MetricId::DetectionMsMean,
+        ),
+        bytes_per_s: means(|run| run.peer_bytes_per_s, &steady, MetricId::PeerBytesPerS),
         false_failures: means(
-            |it| it.false_failures_total,
+            |run| run.false_failures_total,
             &steady,
             MetricId::FalseFailuresTotal,
         ),
@@ -245,7 +249,7 @@ fn gossip_matches_real_chitchat() {
     let mut recordings: Vec<Recording> = read_rows("chitchat.csv");
     if !simulates_all_runs() {
         let smallest = recordings[0].members;
-        recordings.retain(|it| it.members == smallest);
+        recordings.retain(|recording| recording.members == smallest);
     }
     let comparisons: Vec<Comparison> = recordings
         .chunk_by(|run, next| run.members == next.members && run.loss.total_cmp(&next.loss).is_eq())

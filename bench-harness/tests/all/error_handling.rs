@@ -135,7 +135,9 @@ fn check_recording(
 pub fn check_file(proxy: Option<&RealProxy>, name: &str) {
     let file = read_cells(&format!("{name}.toml"));
     let mut recordings: Vec<Recording> = read_rows(&format!("{name}.csv"));
-    let agreeing = recordings.iter().filter(|it| it.otherwise.is_empty());
+    let agreeing = recordings
+        .iter()
+        .filter(|recording| recording.otherwise.is_empty());
     let claim = format!("{} of {} runs", agreeing.count(), recordings.len());
     assert_quoted(&claim, &[PAGE]);
     recordings.retain(|Recording { cell, test, .. }| {

@@ -74,7 +74,7 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
     assert_eq!(
         stderr
             .lines()
-            .filter(|it| !it.starts_with("warning"))
+            .filter(|line| !line.starts_with("warning"))
             .count(),
         2,
         "{stderr}"

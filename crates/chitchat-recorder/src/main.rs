@@ -234,7 +234,9 @@ async fn start_cluster(
     handles.sort_by_key(|handle| member_number(handle.chitchat_id()));
     sleep_until(start + WARMUP).await;
     for handle in &handles {
-        let known = handle.with_chitchat(|it| it.node_states().len()).await;
+        let known = handle
+            .with_chitchat(|chitchat| chitchat.node_states().len())
+            .await;
         ensure!(known == handles.len(), "the warm-up is too short");
     }
     Ok(handles)
@@ -248,7 +250,7 @@ async fn stop_members(handles: &[ChitchatHandle], stopped: &Range<u16>) -> Resul
     let is_stopped = |id: &ChitchatId| stopped.contains(&member_number(id));
     for handle in running {
         while handle
-            .with_chitchat(|it| it.live_nodes().any(is_stopped))
+            .with_chitchat(|chitchat| chitchat.live_nodes().any(is_stopped))
             .await
         {
             ensure!(start.elapsed() < TIMEOUT, "a stop was not detected");

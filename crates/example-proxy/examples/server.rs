@@ -99,7 +99,10 @@ async fn the_balancer_can_read_the_report() {
     for request in requests.collect::<Vec<_>>() {
         reports.push(read_load_report(request.await.unwrap().unwrap().headers()).unwrap());
     }
-    assert_eq!(reports.iter().map(|it| it.active_requests).max(), Some(8));
+    assert_eq!(
+        reports.iter().map(|report| report.active_requests).max(),
+        Some(8)
+    );
     // The ninth request waits for 20 ms.
     let last = LoadReport::new(0, Some(8)).with_mean_latency(Duration::from_millis(22));
     assert_eq!(reports[8], last);

@@ -79,7 +79,10 @@ fn connect(address: SocketAddr) -> Server {
     BoxService::new(tower::service_fn(move |mut request: Request<Incoming>| {
         let client = client.clone();
         async move {
-            let path = request.uri().path_and_query().map_or("/", |it| it.as_str());
+            let path = request
+                .uri()
+                .path_and_query()
+                .map_or("/", |path| path.as_str());
             let uri = Uri::builder().scheme("http").authority(address.to_string());
             *request.uri_mut() = uri.path_and_query(path).build()?;
             Ok(client.request(request).await?)

@@ -137,10 +137,10 @@ impl Study {
     /// unless its metric is `off`.
     pub fn slo_limits_for(&self, policy: &str) -> Vec<Limit> {
         let mut stated: Vec<&Expectation> = self.slo.iter().collect();
-        stated.retain(|it| it.policy.as_deref().is_none_or(|name| name == policy));
+        stated.retain(|bound| bound.policy.as_deref().is_none_or(|name| name == policy));
         let is_lifted = |bound: &Expectation| {
-            let mut of_policy = stated.iter().filter(|it| it.policy.is_some());
-            bound.is_off() || of_policy.any(|it| it.is_off() && it.metric == bound.metric)
+            let mut of_policy = stated.iter().filter(|bound| bound.policy.is_some());
+            bound.is_off() || of_policy.any(|other| other.is_off() && other.metric == bound.metric)
         };
         let mut limits = Vec::new();
         let kinds = [
@@ -153,7 +153,7 @@ impl Study {
             bounds.retain(|bound| LimitKind::of(bound) == kind && !is_lifted(bound));
             if let Some((id, limit)) = kind.map(LimitKind::default_limit)
                 && bounds.is_empty()
-                && stated.iter().all(|it| it.metric != id.name())
+                && stated.iter().all(|bound| bound.metric != id.name())
             {
                 limits.push(limit);
             }
@@ -223,7 +223,9 @@ impl Point {
 
     /// Returns the result of one limit, or `None` if it has nothing to check.
     fn check(&self, limit: &Limit, runs: &[&RunMetrics]) -> Option<SloVerdict> {
-        let has_afterward = self.incident().is_some_and(|it| it.whole_run.is_none());
+        let has_afterward = self
+            .incident()
+            .is_some_and(|incident| incident.whole_run.is_none());
         let bound = match limit {
             Limit::SteadyQueues if queues_keep_growing(runs) => return Some(SloVerdict::Missed),
             Limit::SteadyQueues if self.too_short() => return Some(SloVerdict::Unclear),
@@ -233,7 +235,10 @@ impl Point {
         };
         let ends = if LimitKind::of(bound) == Some(LimitKind::Downtime) {
             // Only a limit with a budget can cause a downtime.
-            self.incident()?.limits.iter().find_map(|it| it.budget())?;
+            self.incident()?
+                .limits
+                .iter()
+                .find_map(|limit| limit.budget())?;
             self.downtime()?.interval_s
         } else {
             self.ends_of_metric(&bound.metric)
@@ -260,10 +265,10 @@ impl Point {
         let measured = &self.scenario.measured_limits;
         let index = measured
             .iter()
-            .position(|it| Some(*it) == limit.measured())?;
+            .position(|other| Some(*other) == limit.measured())?;
         let excess = judged_excess(runs, index)?;
         let mut incidents = runs.iter().filter_map(|run| run.incident.as_deref());
-        Some(if incidents.any(|it| it.is_stuck) {
+        Some(if incidents.any(|incident| incident.is_stuck) {
             SloVerdict::Missed
         } else {
             SloVerdict::from_ends(ends(excess).map(|end| end <= 0.0))

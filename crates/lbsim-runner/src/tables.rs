@@ -248,7 +248,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             identifying_cells(&point.study.name, &point.scenario, &point.policy),
             point
                 .verdict()
-                .map_or_else(String::new, |it| it.to_string()),
+                .map_or_else(String::new, |verdict| verdict.to_string()),
             point.too_short(),
         );
         let censor = Censor::new(point);
@@ -332,7 +332,9 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 is_lower_bound: is_censored,
                 ..difference.interval
             })));
-            cells.push(float_cell(difference.and_then(|it| it.variance_reduction)));
+            cells.push(float_cell(
+                difference.and_then(|difference| difference.variance_reduction),
+            ));
             if metric.id.can_be_censored() {
                 cells.push(is_censored.to_string());
             }
@@ -428,14 +430,16 @@ fn write_histogram_log(results: &Results, mut out: &mut dyn Write) -> io::Result
 /// Returns the cells of an estimate and of the two ends of its confidence interval.
 fn interval_cells(estimate: Option<Interval>) -> [String; 3] {
     estimate
-        .map_or([None; 3], |it| [Some(it.mean), it.low(), it.high()])
+        .map_or([None; 3], |estimate| {
+            [Some(estimate.mean), estimate.low(), estimate.high()]
+        })
         .map(float_cell)
 }
 
 /// Returns the cells of the estimate of a metric and of its interval, cut to the possible values.
 pub fn estimate_cells(estimate: Option<Interval>, is_share: bool) -> [String; 3] {
-    let [low, high] = estimate.map_or([None; 2], |it| possible_ends(it, is_share));
-    [estimate.map(|it| it.mean), low, high].map(float_cell)
+    let [low, high] = estimate.map_or([None; 2], |estimate| possible_ends(estimate, is_share));
+    [estimate.map(|estimate| estimate.mean), low, high].map(float_cell)
 }
 
 /// Returns the ends of the confidence interval of a metric, cut to its possible values.

@@ -15,7 +15,7 @@ pub struct Named {
 impl Named {
     /// Parses one name with its settings. An error ends with `syntax`, which describes the valid forms.
     pub fn parse(text: &str, syntax: &str) -> Result<Self, String> {
-        let (name, parts) = match text.strip_suffix(')').and_then(|it| it.split_once('(')) {
+        let (name, parts) = match text.strip_suffix(')').and_then(|rest| rest.split_once('(')) {
             Some((name, "")) => (name.trim(), Vec::new()),
             Some((name, settings)) => (name.trim(), split_list(settings)),
             None => (text, Vec::new()),

@@ -42,7 +42,7 @@ fn errors_have_their_position_and_their_fix() {
             && error["line"].as_u64() == case.line
             && error["message"]
                 .as_str()
-                .is_some_and(|it| !it.contains('\n'))
+                .is_some_and(|message| !message.contains('\n'))
             && has_fix;
         if !is_expected {
             failures.push(format!("{command}: {error}"));

@@ -28,7 +28,7 @@ fn options_without_a_file_build_the_scenario_of_new() {
     sandbox.stdout(&format!("new {FLEET}"));
     for command in ["run --policy lowest_latency", "sweep --balancers 1,4"] {
         let [options, file] = [FLEET, "fleet.toml"]
-            .map(|it| sandbox.stdout(&format!("{command} {it} {SHORT} --json --out out")));
+            .map(|input| sandbox.stdout(&format!("{command} {input} {SHORT} --json --out out")));
         assert_eq!(options, file);
     }
 }

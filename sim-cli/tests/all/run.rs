@@ -182,7 +182,8 @@ fn the_log_has_the_believed_and_the_true_load() {
         sandbox.table("log.csv").split_off(50)
     };
     let cells = |row: &Row| {
-        ["active", "believed_load", "true_load", "lowest_true_load"].map(|it| row[it].clone())
+        ["active", "believed_load", "true_load", "lowest_true_load"]
+            .map(|column| row[column].clone())
     };
     for row in log("--set heartbeat=off") {
         assert_eq!(cells(&row), ["2", "2", "2", "0"], "{row:?}");

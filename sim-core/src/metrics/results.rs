@@ -157,7 +157,9 @@ impl RunMetrics {
     fn is_censored(&self, id: MetricId) -> bool {
         match id {
             MetricId::Errors => errors_go_on(&[self]),
-            MetricId::DowntimeS => Downtime::for_runs(&[self]).is_some_and(|it| it.is_censored()),
+            MetricId::DowntimeS => {
+                Downtime::for_runs(&[self]).is_some_and(|downtime| downtime.is_censored())
+            }
             _ => self
                 .value(id)
                 .is_some_and(|value| self.is_lower_bound(id, value)),
@@ -230,7 +232,7 @@ impl MetricIndex {
             ));
         }
         if self.metric == MetricId::DowntimeS {
-            return Downtime::for_runs(&runs).map(|it| it.median());
+            return Downtime::for_runs(&runs).map(|downtime| downtime.median());
         }
         let values: Vec<f64> = runs
             .iter()

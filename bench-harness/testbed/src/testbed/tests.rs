@@ -78,7 +78,11 @@ fn the_style_decides_what_a_server_sends_at_once() {
 #[test]
 fn clients_send_post_for_the_share_that_is_not_idempotent() {
     let trial = trial("workload.idempotent = 0.7");
-    let posts = trial.requests.iter().filter(|it| !it.is_idempotent).count();
+    let posts = trial
+        .requests
+        .iter()
+        .filter(|request| !request.is_idempotent)
+        .count();
     assert!((0.25..0.35).contains(&(posts as f64 / trial.requests.len() as f64)));
 
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");

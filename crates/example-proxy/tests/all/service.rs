@@ -218,7 +218,9 @@ async fn services_that_stop_being_ready_get_no_requests_until_they_recover() {
         let servers: Vec<Server> = (0..20).map(|_| Server::healthy()).collect();
         let (mut balance, _sender) = balance(&servers);
         balance.ready().await.expect("all are ready");
-        servers.iter().for_each(|it| it.set(Readiness::Pending));
+        servers
+            .iter()
+            .for_each(|server| server.set(Readiness::Pending));
         servers[ready].set(Readiness::Ready);
         send_requests(&mut balance, 10).await;
         assert_eq!(servers[ready].state().calls, 10);
@@ -235,7 +237,9 @@ async fn a_call_succeeds_even_if_all_services_have_changed_since_poll_ready() {
     let servers = [(); 8].map(|()| Server::healthy());
     let (mut balance, _sender) = balance(&servers);
     balance.ready().await.expect("all are ready");
-    servers.iter().for_each(|it| it.set(Readiness::Broken));
+    servers
+        .iter()
+        .for_each(|server| server.set(Readiness::Broken));
     balance.call(()).await.expect("a response");
 }
 
@@ -267,7 +271,7 @@ async fn the_old_service_is_used_until_its_replacement_is_ready() {
     assert_waits_for(&mut balance, || new.set(Readiness::Ready));
     old.set(Readiness::Ready);
     send_requests(&mut balance, 3).await;
-    assert_eq!([old, new].map(|it| it.state().calls), [10, 3]);
+    assert_eq!([old, new].map(|server| server.state().calls), [10, 3]);
 
     send(&sender, Change::Insert(0, removed));
     send(&sender, Change::Remove(0));
@@ -517,5 +521,11 @@ async fn requests_from_several_threads_are_all_served() {
             scope.spawn(move || runtime.block_on(send_requests(&mut shared, 50)));
         }
     });
-    assert_eq!(servers.iter().map(|it| it.state().calls).sum::<u32>(), 800);
+    assert_eq!(
+        servers
+            .iter()
+            .map(|server| server.state().calls)
+            .sum::<u32>(),
+        800
+    );
 }

@@ -83,7 +83,9 @@ struct Streaming<K: Ord + Clone, C: Classify> {
 
 impl<K: Ord + Clone, C: Classify> Streaming<K, C> {
     fn classify_end(&self, trailers: Option<&HeaderMap>) -> Outcome {
-        if self.needs_grpc_trailer && !trailers.is_some_and(|it| it.contains_key(GRPC_STATUS)) {
+        if self.needs_grpc_trailer
+            && !trailers.is_some_and(|trailers| trailers.contains_key(GRPC_STATUS))
+        {
             return Outcome::Failure;
         }
         self.classifier.classify_end(trailers)

@@ -46,7 +46,9 @@ impl Curves<'_> {
         let line = |plot: &str, name: &str| {
             let points = self.points.iter();
             let points = points.filter(|point| point.plot == plot && point.line == name);
-            let mut samples: Vec<_> = points.map(|it| Sample::new(it.x, Some(it.y))).collect();
+            let mut samples: Vec<_> = points
+                .map(|point| Sample::new(point.x, Some(point.y)))
+                .collect();
             samples.sort_by(|a, b| a.x.total_cmp(&b.x));
             Line {
                 label: name.to_owned(),

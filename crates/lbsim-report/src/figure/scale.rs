@@ -62,10 +62,13 @@ impl Scale {
 
     fn logarithmic(title: &str, low: f64, high: f64) -> Self {
         let numbers: Vec<f64> = round_numbers(low, high).collect();
-        let first = numbers.iter().rposition(|it| *it <= low).unwrap_or(0);
+        let first = numbers
+            .iter()
+            .rposition(|number| *number <= low)
+            .unwrap_or(0);
         let last = numbers
             .iter()
-            .position(|it| *it >= high)
+            .position(|number| *number >= high)
             .unwrap_or(numbers.len() - 1);
         let mut scale = Self::with_ticks(title, Kind::Logarithmic, &numbers[first..=last]);
         if scale.ticks.len() > MAX_LOG_TICKS {
@@ -109,8 +112,9 @@ impl Scale {
                 .map(|[a, b]| transform(*b) - transform(*a));
             gaps.fold(0.0, f64::max) / (transform(high) - transform(low))
         };
-        let is_logarithmic =
-            low > 0.0 && high > MIN_LOG_SPAN * low && widest_gap(f64::log10) < widest_gap(|it| it);
+        let is_logarithmic = low > 0.0
+            && high > MIN_LOG_SPAN * low
+            && widest_gap(f64::log10) < widest_gap(|value| value);
         match (is_logarithmic, values.len() <= MAX_VALUE_TICKS) {
             (true, true) => Self::with_ticks(title, Kind::Logarithmic, values),
             (false, true) => Self::with_ticks(title, Kind::Linear, values),
@@ -146,7 +150,7 @@ mod tests {
             let scale = Scale::for_values("", values);
             let percents = values
                 .iter()
-                .map(|it| (100.0 * scale.position(*it)).round() as i32);
+                .map(|value| (100.0 * scale.position(*value)).round() as i32);
             assert_eq!(percents.collect::<Vec<_>>(), expected);
         }
     }

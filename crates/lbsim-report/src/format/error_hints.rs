@@ -156,7 +156,7 @@ mod tests {
     fn fixes(text: &str, overrides: &[(String, String)]) -> Vec<String> {
         let parsed = Study::parse(text, overrides, &|_| Err(String::new()));
         let errors = clarify(&parsed.err().unwrap_or_default()).into_iter();
-        errors.map(|it| it.fix.unwrap_or_default()).collect()
+        errors.map(|error| error.fix.unwrap_or_default()).collect()
     }
 
     #[test]

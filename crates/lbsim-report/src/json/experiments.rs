@@ -61,7 +61,7 @@ impl ScoreJson {
             failed_or_slow: score.bad_share(),
             error_rate: score.error_rate,
             good_responses: score.good_responses(),
-            latency_ms_p99: score.p99_ms.map(|it| it.estimate.mean),
+            latency_ms_p99: score.p99_ms.map(|cell| cell.estimate.mean),
         }
     }
 }

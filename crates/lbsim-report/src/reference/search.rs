@@ -70,7 +70,7 @@ pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
         let has_segment = entries.iter().any(is_segment);
         let is_feature = |entry: &T| {
             let mut words = entry.description().split(|c: char| !c.is_alphanumeric());
-            !has_segment && entry.is_table() && words.any(|it| it.eq_ignore_ascii_case(word))
+            !has_segment && entry.is_table() && words.any(|other| other.eq_ignore_ascii_case(word))
         };
         entries.retain(|entry| is_in_name(entry) || is_feature(entry));
         entries.sort_by_key(|entry| !is_segment(entry) && !is_feature(entry));
@@ -111,7 +111,11 @@ mod tests {
     fn the_name_of_a_registry_finds_every_key_that_it_has() {
         for (column, system) in TERMS.systems.iter().enumerate() {
             let matches = search(scenario_keys(&[]), system);
-            for term in TERMS.rows.iter().filter(|it| !it.names[column].is_empty()) {
+            for term in TERMS
+                .rows
+                .iter()
+                .filter(|term| !term.names[column].is_empty())
+            {
                 let is_listed = matches.iter().any(|key| key.path == term.key);
                 assert!(is_listed, "{system}: {}", term.key);
             }

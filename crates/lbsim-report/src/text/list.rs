@@ -380,7 +380,7 @@ mod tests {
 
     fn assert_short<T: Listed>(entries: Vec<T>, names: impl Iterator<Item = &'static String>) {
         for name in names {
-            assert!(entries.iter().any(|it| it.name() == name), "{name}");
+            assert!(entries.iter().any(|entry| entry.name() == name), "{name}");
         }
         let text = common_entries(entries, "topic");
         assert!(text.lines().count() <= MAX_LINES, "{text}");
@@ -426,7 +426,7 @@ mod tests {
         ] {
             let line = policies
                 .lines()
-                .find(|it| it.trim_start().starts_with(name));
+                .find(|line| line.trim_start().starts_with(name));
             assert_eq!(line.expect(name).contains("  ? "), is_marked, "{name}");
         }
     }
@@ -439,6 +439,10 @@ mod tests {
         let paths = COMMON.keys.iter().map(|[path, ..]| path);
         assert_short(reference::scenario_keys(&[]), paths);
         let examples = reference::examples();
-        assert!(examples.iter().any(|it| it.heading() == COMMON.topic));
+        assert!(
+            examples
+                .iter()
+                .any(|example| example.heading() == COMMON.topic)
+        );
     }
 }

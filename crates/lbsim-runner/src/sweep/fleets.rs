@@ -105,7 +105,7 @@ impl Entry {
 
     /// Adds a candidate unless it is known, and returns its index.
     pub(super) fn add(&mut self, candidate: Candidate) -> usize {
-        let known = self.candidates.iter().position(|it| *it == candidate);
+        let known = self.candidates.iter().position(|known| *known == candidate);
         known.unwrap_or_else(|| {
             self.candidates.push(candidate);
             self.candidates.len() - 1
@@ -119,7 +119,8 @@ impl Entry {
             let namesakes = || all.iter().filter(|other| other.name == candidate.name);
             let mut settings = candidate.settings();
             if !is_rival(&candidate.name) {
-                settings.retain(|it| namesakes().any(|other| !other.settings().contains(it)));
+                settings
+                    .retain(|setting| namesakes().any(|other| !other.settings().contains(setting)));
             }
             candidate.label = candidate.name_with(&settings);
         }

@@ -107,7 +107,7 @@ impl SweepFile {
                  values: wanted,
                  ..
              }| {
-                let has = |text: &str| wanted.iter().any(|it| it.label == text);
+                let has = |text: &str| wanted.iter().any(|value| value.label == text);
                 let has_policy = match policy {
                     PolicyMatch::Label(label) => has(label),
                     PolicyMatch::Any => true,
@@ -397,7 +397,10 @@ impl<'f> ErrorList<'f> {
         // If no scenario could be parsed, the policies are unknown and cannot be checked.
         let is_unknown =
             |text: &str| !self.file.is_narrowed && !known.is_empty() && !known.contains(&text);
-        let unknown = condition.values.iter().filter(|it| is_unknown(&it.label));
+        let unknown = condition
+            .values
+            .iter()
+            .filter(|value| is_unknown(&value.label));
         let error = |value: &ChangeValue| {
             let error = sweep_error(
                 &path,

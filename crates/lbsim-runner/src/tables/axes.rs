@@ -87,7 +87,8 @@ mod tests {
             ("50%,6/s", "a=50%,6/s a_percent=50.0, a_per_s=,6.0"),
         ] {
             let columns = columns("a", &values.split(',').collect::<Vec<_>>());
-            let format = |it: &AxisColumn| format!("{}={}", it.name, it.cells.join(","));
+            let format =
+                |column: &AxisColumn| format!("{}={}", column.name, column.cells.join(","));
             assert_eq!(
                 columns.iter().map(format).collect::<Vec<_>>().join(" "),
                 expected

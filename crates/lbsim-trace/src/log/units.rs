@@ -94,7 +94,9 @@ pub fn of_duration(
         return Unit::Unknown;
     }
     // The unit may be the next field, as in `31.205 ms`.
-    let next = columns.get(number + 1).and_then(|it| it.values.first());
+    let next = columns
+        .get(number + 1)
+        .and_then(|column| column.values.first());
     match next.and_then(|word| unit(word)) {
         Some(ns) => Unit::Of(ns),
         None if has_decimals => Unit::Of(SECOND),

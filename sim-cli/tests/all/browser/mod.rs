@@ -415,7 +415,7 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     let run: Value = serde_json::from_slice(&run.stdout).expect("JSON");
     let mut points = run["points"].as_array().expect("points").iter();
     let metrics = &points
-        .find(|it| it["policy"] == "haproxy")
+        .find(|point| point["policy"] == "haproxy")
         .expect("a point")["metrics"];
     let unfinished = metrics["in_flight"]["mean"].as_f64().expect("a count");
     assert!(unfinished > 10.0, "{unfinished}");

@@ -134,7 +134,7 @@ impl Policy for C3 {
         if config.replicas.is_none() {
             let mut tied = compared
                 .iter()
-                .filter(|it| score(it).total_cmp(&lowest).is_eq());
+                .filter(|server| score(server).total_cmp(&lowest).is_eq());
             let position = uniform_below(stream, tied.clone().count() as u32);
             best = *tied.nth(position as usize)?;
         }
