@@ -34,7 +34,7 @@ const SERVERS_Y: f64 = 262.0;
 const QUEUE_HEIGHT: f64 = 135.0;
 
 const START: &str = r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 820 366" role="img">
-<title>Four load balancers send the same requests to ten servers. With lowest_latency, long queues move from server to server. With adaptive, the load stays even.</title>
+<title>Eight load balancers send the same requests to ten servers. With lowest_latency, long queues move from server to server. With adaptive, the load stays even.</title>
 <style>
 svg{--page:#fbfaf8;--ink:#1d1e20;--soft:#5f6268;--line:#dddbd6;--a:#D55E00;--b:#0072B2;--c:#0f9272;font:15px system-ui,-apple-system,"Segoe UI",Arial,sans-serif}
 @media(prefers-color-scheme:dark){svg{--page:#15171a;--ink:#ecebe7;--soft:#a2a6ad;--line:#34383e;--a:#ff8f3a;--b:#58a9f5;--c:#2fc49c}}
@@ -150,8 +150,8 @@ fn draw_nodes(svg: &mut String, frames: &[Frame]) -> fmt::Result {
         }
         writeln!(
             svg,
-            r#"<rect class="box" x="{}" y="62" width="64" height="28" rx="5"/><text class="ink middle" x="{x}" y="81">LB {node}</text>"#,
-            x - 32.0
+            r#"<rect class="box" x="{}" y="62" width="42" height="28" rx="5"/><text class="ink middle" x="{x}" y="81">LB {node}</text>"#,
+            x - 21.0
         )?;
     }
     Ok(())
