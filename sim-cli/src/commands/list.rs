@@ -27,7 +27,7 @@ pub struct ListArgs {
 /// Which entries of a topic to print, and how.
 #[derive(clap::Args)]
 struct Selection {
-    /// Search the names for this word, or the descriptions if no name has it
+    /// Search the names, the values and the descriptions for this word
     word: Option<String>,
     /// Show every entry. Without it, long lists have only the most common ones
     #[arg(long, requires = "topic")]
@@ -39,19 +39,26 @@ struct Selection {
 
 impl Selection {
     /// Formats the selected `entries` of a topic. Returns `None` if none matches.
-    fn format<T: Listed + Serialize>(&self, mut entries: Vec<T>, topic: &str) -> Option<String> {
-        if let Some(word) = &self.word {
-            entries = search(entries, word);
+    fn format<T: Listed + Serialize>(&self, entries: Vec<T>, topic: &str) -> Option<String> {
+        let to_json =
+            |entries: Vec<T>| versioned_line(&json!({ topic.replace('-', "_"): entries }));
+        let Some(word) = &self.word else {
+            return Some(if self.json {
+                to_json(entries)
+            } else if self.all {
+                T::overview(&entries)
+            } else {
+                text::common_entries(entries, &format!("lbsim list {topic}"))
+            });
+        };
+        let matches = search(entries, word);
+        if matches.iter().all(Vec::is_empty) {
+            None
+        } else if self.json {
+            Some(to_json(matches.into_iter().flatten().collect()))
+        } else {
+            Some(text::search_results(&matches, word))
         }
-        if entries.is_empty() {
-            return None;
-        }
-        Some(match &self.word {
-            _ if self.json => versioned_line(&json!({ topic.replace('-', "_"): entries })),
-            Some(word) => text::search_results(&entries, word),
-            None if self.all => T::overview(&entries),
-            None => text::common_entries(entries, &format!("lbsim list {topic}")),
-        })
     }
 }
 

@@ -55,11 +55,12 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
         let Some((table, key)) = error.key.rsplit_once('.') else {
             continue;
         };
-        if key == "duration" && table.rsplit('.').nth(1) == Some("faults") {
+        if key == "duration" && path_covers("faults", table) {
             error.fix = Some("the duration of a fault is `for`".to_owned());
-        } else if keys
-            .iter()
-            .any(|doc| doc.path == key && !doc.shape.is_table())
+        } else if !error.origin.is_option()
+            && keys
+                .iter()
+                .any(|doc| doc.path == key && !doc.shape.is_table())
         {
             misplaced.push(key.to_owned());
             error.allowed = None;

@@ -27,6 +27,12 @@ pub enum Counter {
     Lost,
     /// Requests that got an error response.
     ErrorResponse,
+    /// Attempts that a server admitted and then shed.
+    Shed,
+    /// Crashes of overloaded servers.
+    OverloadCrash,
+    /// Restarts by liveness probes.
+    LivenessRestart,
     /// Times that a healthy server was marked as down.
     FalseFailure,
     /// Times that a live load balancer was suspected.
@@ -39,6 +45,10 @@ pub enum Counter {
     Retry,
     /// Retries that a budget denied.
     RetryDenied,
+    /// Hedges.
+    Hedge,
+    /// Hedges that the budget denied.
+    HedgeDenied,
     /// Requests that waited at a load balancer.
     Queued,
     /// Connections that clients opened.
@@ -51,6 +61,16 @@ pub enum Counter {
     ZonePick,
     /// Picks by a policy that reads heartbeats.
     HeartbeatPick,
+}
+
+impl Counter {
+    /// Returns whether the events occur in every run that has their feature, so that their count tells nothing.
+    pub const fn is_routine(self) -> bool {
+        matches!(
+            self,
+            Self::HealthCheck | Self::Gossip | Self::ZonePick | Self::HeartbeatPick
+        )
+    }
 }
 
 /// Another plausible value of a key.

@@ -21,7 +21,7 @@ fn span(values: impl IntoIterator<Item = f64>, format: impl Fn(f64) -> String) -
 }
 
 /// Returns the value that all of `values` have, if there is one.
-fn common<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Option<T> {
+pub(crate) fn common<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Option<T> {
     let mut values = values.into_iter();
     let first = values.next()?;
     values.all(|value| value == first).then_some(first)

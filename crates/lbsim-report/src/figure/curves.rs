@@ -60,7 +60,7 @@ impl Curves<'_> {
         let facet = |plot: &str| Facet {
             title: plot.to_owned(),
             lines: names.iter().map(|name| line(plot, name)).collect(),
-            shaded: Vec::new(),
+            spans: Vec::new(),
         };
         let plots = unique(self.points.iter().map(|point| point.plot.as_str()));
         let chart = LineChart {

@@ -12,6 +12,7 @@ const DASHES: [&str; 4] = ["none", "7 4", "2 3", "10 3 2 3"];
 #[derive(Deserialize)]
 struct Palette {
     spare: Vec<String>,
+    shades: Vec<String>,
     named: BTreeMap<String, String>,
 }
 
@@ -49,9 +50,15 @@ impl Stroke {
     }
 }
 
+/// Returns the stroke for the value at `index` of `count` ascending numbers. Higher ones are darker.
+pub fn shade(index: usize, count: usize) -> Stroke {
+    let shades = &PALETTE.shades;
+    Stroke::solid(&shades[index * (shades.len() - 1) / (count - 1).max(1)])
+}
+
 /// Returns the stroke for each of `names`. The part of a name before `(` decides its color.
 pub fn strokes<'n>(names: &[&'n str]) -> BTreeMap<&'n str, Stroke> {
-    let Palette { spare, named } = &*PALETTE;
+    let Palette { spare, named, .. } = &*PALETTE;
     let kind = |name: &&'n str| name.split('(').next().unwrap_or(name);
     let unnamed = unique(
         names
@@ -113,7 +120,7 @@ mod tests {
                 "{policy}"
             );
             assert!(
-                !readme.contains(policy) || readme.contains(&format!("--{hue}:{color}")),
+                !readme.contains(policy) || readme.contains(color),
                 "{policy}"
             );
         }

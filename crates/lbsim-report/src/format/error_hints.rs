@@ -7,16 +7,17 @@
 use lbsim_runner::study::KEYS;
 use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::error::{ErrorKind, QuickFix};
-use sim_core::settings::prelude::Shape;
+use sim_core::settings::prelude::{KeyDoc, Shape};
 use sim_core::settings::reader::{join, path_covers};
 use sim_core::settings::units::parse_duration;
 
+use super::join_truncated;
+
 /// Words that users try as keys, mostly the names of options, with the real key and an example.
-const INTENDED_KEYS: [(&str, &str, &str); 6] = [
+const INTENDED_KEYS: [(&str, &str, &str); 5] = [
     ("rate", "workload.arrivals.poisson.rate", "1200/s"),
     ("balancers", "nodes.count", "4"),
     ("servers", "servers.0.count", "40"),
-    ("concurrency", "servers.0.concurrency", "12"),
     (
         "service_time",
         "servers.0.service_time.exponential.mean",
@@ -78,13 +79,28 @@ fn intended_key(error: &ConfigError) -> Option<(&'static str, &'static str)> {
     Some((key, example))
 }
 
+/// Suggests the keys that end with the unknown key of `error`, such as `servers.0.backlog` for `backlog`.
+fn suggest_longer_keys(error: &ConfigError) -> Option<String> {
+    let end = format!(".{}", error.key);
+    let paths = KEYS.iter().map(|key| key.path);
+    let paths = paths.filter(|path| path.ends_with(&end) && !path.starts_with("faults."));
+    let mut keys: Vec<String> = paths
+        .map(|path| format!("`{}`", path.replace(".N.", ".0.")))
+        .collect();
+    keys.sort_by_key(|key| key.matches('.').count());
+    (error.kind == ErrorKind::UnknownKey && !keys.is_empty())
+        .then(|| format!("did you mean {}?", join_truncated(&keys)))
+}
+
 /// Returns whether `error` is about a distribution that was written as a plain duration.
 fn is_duration_for_distribution(error: &ConfigError) -> bool {
     let value = error.value_text.as_deref().unwrap_or_default();
     let name = error.key.rsplit('.').next().unwrap_or_default();
-    let mean = format!(".{name}.exponential.mean");
-    parse_duration(value.trim_matches(['"', '\''])).is_ok()
-        && KEYS.iter().any(|key| key.path.ends_with(&mean))
+    let is_distribution = |key: &KeyDoc| match key.shape {
+        Shape::Like("servers.N.service_time") => key.path.ends_with(&format!(".{name}")),
+        _ => key.path.ends_with(&format!(".{name}.exponential.mean")),
+    };
+    parse_duration(value.trim_matches(['"', '\''])).is_ok() && KEYS.iter().any(is_distribution)
 }
 
 /// Says how to turn the table that `error` is about on or off, if it can be `"off"` and was given as
@@ -109,15 +125,20 @@ fn describe_switch(error: &ConfigError) -> Option<String> {
 
 /// Adds a fix if `error` is a common mistake.
 pub fn with_hint(error: &ConfigError) -> ConfigError {
-    let is_override = matches!(error.origin, Origin::Override(_) | Origin::Option(_));
+    let is_override = error.origin.is_option();
     let fix = if let Some((key, example)) = intended_key(error) {
         if is_override {
             format!("write {key}={example}")
         } else {
             format!("the key is `{key}`")
         }
-    } else if let Some(fix) = describe_switch(error) {
+    } else if let Some(fix) = describe_switch(error).or_else(|| suggest_longer_keys(error)) {
         fix
+    } else if let (Origin::Override(_), [QuickFix::AddLine(line)]) =
+        (&error.origin, &error.quick_fixes[..])
+    {
+        let table = error.key.rsplit_once('.').unwrap_or_default().0;
+        format!("add --set '{table}.{}'", line.replacen(" = ", "=", 1))
     } else if error.key == "warmup" && error.origin == Origin::File && error.fix.is_none() {
         return error.clone().fix("change it here, or with --warmup TIME");
     } else if is_duration_for_distribution(error) {

@@ -18,14 +18,17 @@ const NOTE_PREFIX: &str = "     = note: ";
 /// The path of a file as the user would write it, and its content.
 pub type Source<'a> = (&'a Path, &'a str);
 
-/// Formats the errors in a `sweep` file and its `base` scenario, and counts them. For a single
-/// scenario, pass the same file twice.
+/// Formats the errors in a `sweep` file and its `base` scenario, and counts them unless all are in
+/// options. For a single scenario, pass the same file twice.
 pub fn render_all(base: Source, sweep: Source, errors: &[ConfigError]) -> String {
     let errors = clarify(errors);
     let texts: String = errors
         .iter()
         .map(|error| render(base, sweep, error) + "\n\n")
         .collect();
+    if errors.iter().all(|error| error.origin.is_option()) {
+        return format!("{}\n", texts.trim_end());
+    }
     let count = number::pluralize(errors.len() as u64, "error");
     format!("{texts}{}: {count}\n", sweep.0.display())
 }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::UserError;
-use sim_core::config::{ConfigError, Origin};
+use sim_core::config::ConfigError;
 use sim_core::settings::error::QuickFix;
 
 use crate::format::error_hints::clarify;
@@ -81,7 +81,7 @@ pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
     let errors = clarify(errors);
     let errors = errors.iter().map(|error| {
         let (file, text) = source_of(base, sweep, error);
-        let is_in_file = !matches!(error.origin, Origin::Override(_) | Origin::Option(_));
+        let is_in_file = !error.origin.is_option();
         let span = error
             .span
             .as_ref()

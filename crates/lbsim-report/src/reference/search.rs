@@ -10,12 +10,12 @@ pub trait Entry {
     /// Returns the name that users type.
     fn name(&self) -> &str;
 
-    /// Returns the text that is searched if no name matches.
+    /// Returns the sentences that say what the entry is.
     fn description(&self) -> &str;
 
-    /// Returns whether the entry groups others, so that its description names a whole feature.
-    fn is_table(&self) -> bool {
-        false
+    /// Describes the values that it takes. It is empty if there are none.
+    fn values(&self) -> String {
+        String::new()
     }
 }
 
@@ -28,8 +28,8 @@ impl Entry for Key {
         self.description
     }
 
-    fn is_table(&self) -> bool {
-        self.shape.is_table()
+    fn values(&self) -> String {
+        Self::values(self)
     }
 }
 
@@ -49,13 +49,12 @@ macro_rules! entries {
 }
 entries!(Example.name, Policy.name, Fault.name, Metric.name);
 
-/// Returns the entries whose name contains `word`, ignoring case. If there are none, returns those
-/// whose description contains it, or that a service registry calls so.
+/// Returns the entries whose name contains `word`, and then those that only mention it. Case does not count.
 ///
+/// The name that a service registry has for a key counts as a name, and so does another name of a policy.
 /// Names that have `word` as a whole dotted segment come first, so that `slo` finds `slo.METRIC`
-/// before `discovery.slow_start`. So does a policy that has `word` as another name. If there is no such
-/// name, the tables whose description has the word come first: `ejection` finds `outlier_detection`.
-pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
+/// before `discovery.slow_start`.
+pub fn search<T: Entry>(entries: Vec<T>, word: &str) -> [Vec<T>; 2] {
     // A user's `servers.0.count` is listed as `servers.N.count`.
     let segments = word.split('.').enumerate().map(|(position, segment)| {
         let is_index = position > 0 && segment.parse::<u32>().is_ok();
@@ -63,25 +62,31 @@ pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
     });
     let path = segments.collect::<Vec<_>>().join(".").to_lowercase();
     let is_meant = |entry: &T| policy_known_as(word) == Some(entry.name());
-    let is_in_name = |entry: &T| is_meant(entry) || entry.name().to_lowercase().contains(&path);
-    if entries.iter().any(is_in_name) {
-        let whole = format!(".{path}.");
-        let is_segment = |entry: &T| format!(".{}.", entry.name().to_lowercase()).contains(&whole);
-        let has_segment = entries.iter().any(is_segment);
-        let is_feature = |entry: &T| {
-            let mut words = entry.description().split(|c: char| !c.is_alphanumeric());
-            !has_segment && entry.is_table() && words.any(|other| other.eq_ignore_ascii_case(word))
-        };
-        entries.retain(|entry| is_in_name(entry) || is_feature(entry));
-        entries.sort_by_key(|entry| !is_segment(entry) && !is_feature(entry));
-        entries.sort_by_key(|entry| !is_meant(entry));
-    } else {
-        let word = word.to_lowercase();
-        entries.retain(|entry| {
-            entry.description().to_lowercase().contains(&word) || is_known_as(entry.name(), &word)
-        });
-    }
-    entries
+    let is_in_name = |entry: &T| entry.name().to_lowercase().contains(&path);
+    let (mut named, mut others): (Vec<T>, Vec<T>) = entries
+        .into_iter()
+        .partition(|entry| is_meant(entry) || is_in_name(entry) || is_known_as(entry.name(), word));
+    named.sort_by_key(|entry| {
+        let segments = format!(".{}.", entry.name().to_lowercase());
+        let is_segment = segments.contains(&format!(".{path}."));
+        [is_meant(entry), is_segment, is_in_name(entry)].map(|holds| !holds)
+    });
+    others.retain(|entry| find_mention(entry, word).is_some());
+    [named, others]
+}
+
+/// Returns the first sentence of the description that has `word`, or else the values if they have it.
+pub fn find_mention(entry: &impl Entry, word: &str) -> Option<String> {
+    let sentences = entry.description().split_inclusive(". ").map(str::to_owned);
+    let mut texts = sentences.chain([entry.values()]);
+    texts.find(|text| mentions(text, word))
+}
+
+/// Returns whether a word of `text` starts with `word`. So `eject` finds `ejection`, but not `reject`.
+pub fn mentions(text: &str, word: &str) -> bool {
+    let (text, word) = (text.to_lowercase(), word.to_lowercase());
+    let mut starts = text.match_indices(&word);
+    starts.any(|(start, _)| !text[..start].ends_with(char::is_alphanumeric))
 }
 
 #[cfg(test)]
@@ -95,22 +100,21 @@ mod tests {
         for (word, expected) in [
             ("slo", "slo.METRIC"),
             ("SERVERS.0.backlog", "servers.N.backlog"),
-            ("ejection", "outlier_detection"),
             ("lease-renewal-interval-in-seconds", "heartbeat.interval"),
             ("self-preservation", "panic_threshold"),
             ("protectThreshold", "panic_threshold"),
         ] {
-            assert_eq!(search(scenario_keys(&[]), word)[0].path, expected);
+            assert_eq!(search(scenario_keys(&[]), word)[0][0].path, expected);
         }
         for word in ["p2c", "power_of_two"] {
-            assert_eq!(search(policies(&[]), word)[0].name, "least_request");
+            assert_eq!(search(policies(&[]), word)[0][0].name, "least_request");
         }
     }
 
     #[test]
     fn the_name_of_a_registry_finds_every_key_that_it_has() {
         for (column, system) in TERMS.systems.iter().enumerate() {
-            let matches = search(scenario_keys(&[]), system);
+            let [matches, _] = search(scenario_keys(&[]), system);
             for term in TERMS
                 .rows
                 .iter()

@@ -9,8 +9,8 @@ use sim_core::config::PolicyConfig;
 
 use crate::format::facts::Facts;
 use crate::format::table::Table;
-use crate::format::{style, wrap, wrap_after};
-use crate::reference::search::Entry;
+use crate::format::{break_line, max_width, style, wrap, wrap_after};
+use crate::reference::search::{Entry, find_mention, mentions};
 use crate::reference::{
     Example, Fault, Input, Key, Metric, Policy, PolicyKind, ProxySetting, terms,
 };
@@ -79,18 +79,39 @@ pub fn common_entries<T: Listed>(mut entries: Vec<T>, command: &str) -> String {
     T::short_overview(&entries) + &wrap(&more)
 }
 
-/// Formats the matches of a search for `word`. The entry with exactly that name is shown in full.
-pub fn search_results<T: Listed>(entries: &[T], word: &str) -> String {
-    let (best, others) = entries.split_at(entries.len().min(1));
-    let exact = best.iter().find(|entry| entry.name() == word);
-    match exact.and_then(T::details) {
-        None => T::matches(entries),
-        Some(details) if others.is_empty() => details,
-        Some(details) => {
-            let heading = style::heading("See also");
-            format!("{details}\n{heading}\n{}", T::matches(others))
-        }
+/// Formats the matches of a search for `word`. The entry with exactly that name is shown in full, and one
+/// that only mentions the word gets one line.
+pub fn search_results<T: Listed>([named, others]: &[Vec<T>; 2], word: &str) -> String {
+    let exact = named.first().filter(|entry| entry.name() == word);
+    let mut sections: Vec<String> = exact.and_then(T::details).into_iter().collect();
+    if let rest @ [_, ..] = &named[sections.len()..] {
+        let heading = style::heading("See also") + "\n";
+        sections.push(heading.repeat(sections.len()) + &T::matches(rest));
     }
+    if let Some(name_width) = others.iter().map(|entry| entry.name().len()).max() {
+        let to_line = |entry: &T| {
+            let mention = find_mention(entry, word).unwrap_or_default();
+            let lines = break_line(
+                &mention,
+                max_width().saturating_sub(name_width + "  ......".len()),
+            );
+            let index = lines
+                .iter()
+                .position(|line| mentions(line, word))
+                .unwrap_or(0);
+            let [before, after] =
+                [index, lines.len() - index - 1].map(|cut| "...".repeat(cut.min(1)));
+            format!(
+                "{:name_width$}  {before}{}{after}\n",
+                entry.name(),
+                lines[index].trim_end()
+            )
+        };
+        let heading = style::heading(format!("These mention `{word}`"));
+        let lines: String = others.iter().map(to_line).collect();
+        sections.push(format!("{heading}\n{lines}"));
+    }
+    sections.join("\n")
 }
 
 /// Formats the topics of `lbsim list`, given as pairs of name and description.

@@ -81,7 +81,7 @@ impl GossipConfig {
         let is_valid = self.jitter == 0.0 || self.rounds != GossipRounds::Poisson;
         checker.check(is_valid, "jitter", &["rounds"], message);
         let message = ErrorMessage::new("needs at least 2 load balancers")
-            .help("remove [gossip], or set nodes.count to 2 or more");
+            .help("remove `gossip`, or set nodes.count to 2 or more");
         checker.check(nodes > 1, "", &["nodes.count"], message);
         let message = ErrorMessage::new("is out of range").allowed(format!(
             "1 to {} (the number of other load balancers)",
@@ -116,7 +116,7 @@ impl Scenario {
         let has_monitors = matches!(self.heartbeat.fanout, Fanout::Monitors(_));
         checker.check(has_monitors, "gossip.payload", &["heartbeat"], message);
         let message = ErrorMessage::new("needs periodic heartbeats, whose absence monitors report")
-            .help("turn heartbeats on, or remove [gossip]");
+            .help("turn heartbeats on, or remove `gossip`");
         checker.check(
             self.heartbeat.is_on,
             "gossip.payload",
