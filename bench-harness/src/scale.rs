@@ -1,7 +1,8 @@
 //! `bench-harness scale`: records scalability curves, as a table, a figure and CSV.
 //!
-//! The command measures the grid in rounds, with one run per cell in each round. A temporary
+//! The command measures the grid in rounds, with at most one run per cell in each. A temporary
 //! slowdown of the machine therefore affects one repeat of many cells, not all repeats of one cell.
+//! It only adds time, so the fastest run of a cell counts.
 //! Every finished run goes into a journal, from which the same command resumes.
 
 mod machine;
@@ -33,13 +34,13 @@ use table::Status;
 const TABLE: &str = "scale.csv";
 const MACHINE: &str = "machine.json";
 
-/// Without `--repeats`, a cell gets at least this many runs. Their median ignores one outlier.
+/// Without `--repeats`, a cell gets at least this many runs. A long run averages out short disturbances.
 const MIN_REPEATS: u32 = 3;
-/// Without `--repeats`, a cell gets at most this many runs. Their median ignores two outliers.
-const MAX_REPEATS: u32 = 5;
-/// Without `--repeats`, a cell gets no more than [`MIN_REPEATS`] runs once they have taken this many
-/// seconds. A long run averages out short disturbances, and the largest cells take most of the time.
-const CELL_BUDGET_S: f64 = 1.0;
+/// Without `--repeats`, a cell gets at most this many runs. A run of 0.1 s is often disturbed as a whole,
+/// and the fastest of five still differed by a factor of 2 between neighboring sizes.
+const MAX_REPEATS: u32 = 20;
+/// Between those limits, a cell gets as many runs as fit into this many seconds.
+const CELL_BUDGET_S: f64 = 3.0;
 /// The default memory limit. It is fixed so that most machines measure the same cells.
 const DEFAULT_MEMORY_MB: u32 = 4_000;
 
@@ -51,13 +52,13 @@ const DEFAULT_MEMORY_MB: u32 = 4_000;
     describe(&quick_grid()),
 ))]
 pub struct ScaleArgs {
-    /// Use a smaller default grid, which takes about a minute
+    /// Use a smaller default grid, which takes about two minutes
     #[arg(long)]
     quick: bool,
     #[command(flatten)]
     grid: AxisArgs,
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help = format!(
-        "Runs per cell [default: {MAX_REPEATS}, or {MIN_REPEATS} once they have taken {CELL_BUDGET_S} s]"
+        "Runs per cell [default: as many as fit into {CELL_BUDGET_S} s, from {MIN_REPEATS} to {MAX_REPEATS}]"
     ))]
     repeats: Option<u32>,
     /// Skip and report cells that need more memory than this, or than 80% of what is available
@@ -125,14 +126,23 @@ enum Problem {
 }
 
 impl Trial {
-    fn needs_run(&self, repeats: Option<u32>) -> bool {
-        let wall_s: f64 = self.runs.iter().map(Measurement::wall_s).sum();
-        let wanted = match repeats {
-            Some(repeats) => repeats,
-            None if wall_s < CELL_BUDGET_S => MAX_REPEATS,
-            None => MIN_REPEATS,
-        };
-        self.problem.is_none() && self.runs.len() < wanted as usize
+    /// Returns the number of runs that it should get. Without `repeats`, its first run decides that.
+    fn wanted_runs(&self, repeats: Option<u32>) -> usize {
+        let affordable = |run: &Measurement| (CELL_BUDGET_S / run.wall_s()) as u32;
+        let affordable = self.runs.first().map_or(MIN_REPEATS, affordable);
+        repeats.unwrap_or(affordable.clamp(MIN_REPEATS, MAX_REPEATS)) as usize
+    }
+
+    /// Returns whether it gets a run in `round` of `rounds`, which count from 1. Its runs are spread over
+    /// all rounds, so that they meet different loads of the machine.
+    fn is_due(&self, round: usize, rounds: usize, repeats: Option<u32>) -> bool {
+        let due_runs = (round * self.wanted_runs(repeats)).div_ceil(rounds);
+        self.problem.is_none() && self.runs.len() < due_runs
+    }
+
+    /// Returns the lowest value of the runs that have it.
+    fn lowest(&self, value: fn(&Measurement) -> Option<f64>) -> Option<f64> {
+        self.runs.iter().filter_map(value).reduce(f64::min)
     }
 
     /// Returns the median of a value over the runs that have it.
@@ -316,7 +326,7 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
         {
             trial.runs.push(run.clone());
         }
-        if trial.needs_run(args.repeats) && estimated_bytes > limit_bytes {
+        if trial.runs.len() < trial.wanted_runs(args.repeats) && estimated_bytes > limit_bytes {
             trial.problem = Some(Problem::TooLarge { limit_bytes });
         }
         trials.push(trial);
@@ -339,16 +349,13 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
 fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<(), Failure> {
     let rounds = repeats.unwrap_or(MAX_REPEATS) as usize;
     for round in 1..=rounds {
-        let is_due = |trial: &&mut Trial| trial.runs.len() < round && trial.needs_run(repeats);
+        let is_due = |trial: &&mut Trial| trial.is_due(round, rounds, repeats);
         let due: Vec<&mut Trial> = trials.iter_mut().filter(is_due).collect();
         if due.is_empty() {
             continue;
         }
         let runs = due.len() as u64;
-        eprintln!(
-            "Round {round} of up to {rounds}: {}",
-            pluralize(runs, "run")
-        );
+        eprintln!("Round {round} of {rounds}: {}", pluralize(runs, "run"));
         let style = ProgressStyle::with_template("{bar:30} {pos} of {len}  {msg}");
         let bar = ProgressBar::new(runs).with_style(style.expect("a template"));
         for trial in due {
@@ -431,22 +438,28 @@ mod tests {
 
     #[test]
     fn slow_cells_get_fewer_runs_unless_repeats_are_given() {
-        for (ns_per_request, repeats, needs_run) in [
-            (&[1.0; 4][..], None, true),
-            (&[1.0; 5], None, false),
-            (&[250.0, 250.0, 499.0], None, true),
-            (&[250.0, 250.0, 500.0], None, false),
-            (&[9_000.0; 2], None, true),
-            (&[9_000.0; 3], Some(4), true),
-            (&[9_000.0], Some(1), false),
-            (&[1.0; 3], Some(3), false),
+        for (ns_per_request, repeats, runs) in [
+            (1.0, None, 20),
+            (150.0, None, 20),
+            (151.0, None, 19),
+            (750.0, None, 4),
+            (9_000.0, None, 3),
+            (9_000.0, Some(4), 4),
+            (1.0, Some(1), 1),
         ] {
-            let trial = trial(10, 1, ns_per_request);
-            assert_eq!(
-                trial.needs_run(repeats),
-                needs_run,
-                "{ns_per_request:?} {repeats:?}"
-            );
+            let trial = trial(10, 1, &[ns_per_request]);
+            assert_eq!(trial.wanted_runs(repeats), runs, "{ns_per_request}");
         }
+    }
+
+    #[test]
+    fn the_runs_of_a_slow_cell_are_spread_over_all_rounds() {
+        let mut rounds = Vec::new();
+        for round in 1..=20 {
+            if trial(10, 1, &vec![9_000.0; rounds.len()]).is_due(round, 20, None) {
+                rounds.push(round);
+            }
+        }
+        assert_eq!(rounds, [1, 7, 14]);
     }
 }

@@ -52,7 +52,7 @@ pub fn table(rows: &[Row<'_>]) -> String {
     } else {
         ""
     };
-    format!("Median time per request in ns{speedup}\n{table}")
+    format!("Time per request of the fastest run in ns{speedup}\n{table}")
 }
 
 fn format_time(row: &Row<'_>) -> String {
@@ -111,7 +111,9 @@ fn figure(
         x_title,
         y_title: "time per request (ns)",
         points,
-        caption: vec![format!("Medians of the wall time on {threads}.")],
+        caption: vec![format!(
+            "Each point is the wall time of the fastest run on {threads}."
+        )],
     };
     curves.draw()
 }

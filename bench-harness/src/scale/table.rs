@@ -20,7 +20,7 @@ pub struct Row<'a> {
     repeats: usize,
     requests: Option<u64>,
     pub ns_per_request: Option<f64>,
-    ns_per_request_min: Option<f64>,
+    ns_per_request_median: Option<f64>,
     ns_per_request_max: Option<f64>,
     requests_per_s: Option<f64>,
     pub speedup: Option<f64>,
@@ -63,16 +63,16 @@ pub fn write(rows: &[Row<'_>], out: impl Write) -> io::Result<()> {
 fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
     let Trial { cell, runs, .. } = trial;
     let times = || runs.iter().map(|run| run.ns_per_request);
-    let median_ns = |trial: &Trial| trial.median(|run| Some(run.ns_per_request));
-    let ns_per_request = median_ns(trial);
+    let fastest_ns = |trial: &Trial| trial.lowest(|run| Some(run.ns_per_request));
+    let ns_per_request = fastest_ns(trial);
     let find = |cell: GridCell| all.iter().find(|other| other.cell == cell);
     let on_one_thread = GridCell {
         threads: 1,
         ..cell.clone()
     };
-    let baseline_ns = find(on_one_thread).and_then(median_ns);
+    let baseline_ns = find(on_one_thread).and_then(fastest_ns);
     let timed = find(cell.with_system_times());
-    let system_ns = |time: fn(&Measurement) -> Option<f64>| timed?.median(time).map(round);
+    let system_ns = |time: fn(&Measurement) -> Option<f64>| timed?.lowest(time).map(round);
     let peak_memory_mb = runs
         .iter()
         .filter_map(|run| run.peak_memory_mb)
@@ -91,14 +91,14 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
         repeats: runs.len(),
         requests: runs.first().map(|run| run.requests),
         ns_per_request: ns_per_request.map(round),
-        ns_per_request_min: times().reduce(f64::min).map(round),
+        ns_per_request_median: trial.median(|run| Some(run.ns_per_request)).map(round),
         ns_per_request_max: times().reduce(f64::max).map(round),
         requests_per_s: ns_per_request.map(|ns| (1e9 / ns).round()),
         speedup: baseline_ns
             .zip(ns_per_request)
             .map(|(baseline_ns, ns)| round(baseline_ns / ns)),
         cpu_share: trial.median(|run| run.cpu_share).map(round),
-        setup_ms: trial.median(|run| Some(run.setup_ms)).map(round),
+        setup_ms: trial.lowest(|run| Some(run.setup_ms)).map(round),
         peak_memory_mb: peak_memory_mb.map(round),
         estimated_memory_mb: round(megabytes(trial.estimated_bytes)),
         heartbeat_ns_per_request: system_ns(|run| run.heartbeat_ns_per_request),
@@ -121,7 +121,7 @@ mod tests {
     use crate::scale::tests::trial;
 
     #[test]
-    fn rows_have_medians_speedups_and_reasons() {
+    fn rows_have_the_fastest_run_speedups_and_reasons() {
         let too_large = Some(Problem::TooLarge {
             limit_bytes: 4_000_000,
         });
@@ -148,8 +148,8 @@ mod tests {
         write(&rows(&trials), &mut text).unwrap();
         let text = String::from_utf8(text).unwrap();
         let expected = [
-            "10,1,random,2,uniform,ok,2,1000000,80.0,70.0,90.0,12500000.0,1.56,,0.0,,5.0,,,,,,",
-            "10,1,random,1,uniform,ok,3,1000000,125.0,100.0,900.0,8000000.0,1.0,,0.0,,5.0,,2.0,,,,",
+            "10,1,random,2,uniform,ok,2,1000000,70.0,80.0,90.0,14285714.0,1.43,,0.0,,5.0,,,,,,",
+            "10,1,random,1,uniform,ok,3,1000000,100.0,125.0,900.0,10000000.0,1.0,,0.0,,5.0,,1.0,,,,",
             "20,1,random,2,uniform,ok,1,1000000,50.0,50.0,50.0,20000000.0,,,0.0,,5.0,,,,,,",
             "20,1,random,1,uniform,too_large,0,,,,,,,,,,5.0,,,,,,\
              needs about 5 MB of memory; the limit is 4 MB",
