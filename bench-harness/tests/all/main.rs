@@ -16,6 +16,7 @@ mod scope;
 mod selftest;
 mod serf;
 mod validation;
+mod zones;
 
 /// The root directory of the repository.
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

@@ -1,4 +1,4 @@
-//! Simulates the recorded runs of routing by load reports, of network faults and of registries.
+//! Simulates the recorded runs of the commissioned rule, of routing by load reports, of network faults and of registries.
 //!
 //! Each has a CSV file of measurements in `data/calibration`, and a TOML file with its scenario and
 //! the rows of its table on the accuracy page.
@@ -148,6 +148,11 @@ fn check_recording(name: &str) {
         unexpected.is_empty(),
         "A row must have `otherwise` in {name}.toml if and only if it disagrees: {unexpected:#?}"
     );
+}
+
+#[test]
+fn the_commissioned_rule_matches_a_real_program() {
+    check_recording("commission");
 }
 
 #[test]

@@ -1,0 +1,184 @@
+"""The commissioned load balancer as a real program. It needs only Python.
+
+A client, the load balancers and the servers use TCP, and heartbeats use UDP, all in one process. The program
+was written from the commission's text, without lbsim's code. That text leaves these choices open:
+
+- A heartbeat has the requests in service, without the queue, and the mean latency since the last one.
+- It reaches all load balancers at once. Each corrects it by its own requests and responses since then.
+- A full server queues a request. If all servers look full, the load balancer rejects it.
+- A server has failed after three intervals without a heartbeat.
+"""
+
+import asyncio
+import collections
+import json
+import random
+import socket
+import typing
+
+import rig
+
+SERVERS, CONCURRENCY, SERVICE_S = 40, 4, 0.2
+WARMUP_S, HANG_AT_S, DURATION_S, TIMEOUT_S = 25, 30, 65, 10
+MISSED_HEARTBEATS = 3
+
+
+class Cell(typing.NamedTuple):
+    balancers: int
+    interval_s: float
+    load: float = 0.8
+    has_hang: bool = False
+
+
+CELLS = {
+    "one-1s": Cell(1, 1),
+    "one-10s": Cell(1, 10),
+    "four-1s": Cell(4, 1),
+    "four-10s": Cell(4, 10),
+    "four-1s-hang": Cell(4, 1, has_hang=True),
+    "four-1s-overload": Cell(4, 1, load=1.5),
+}
+
+
+def call_later(delay_s, function, *arguments):
+    return asyncio.get_running_loop().call_later(delay_s, function, *arguments)
+
+
+class Lines(asyncio.Protocol):
+    """Calls `handle` with the connection and the words of each line."""
+
+    def __init__(self, handle):
+        self.handle, self.rest = handle, b""
+
+    def connection_made(self, transport):
+        self.transport = transport
+        transport.max_size = 8192  # The default allocates 256 kB for each read.
+
+    def data_received(self, data):
+        *lines, self.rest = (self.rest + data).split(b"\n")
+        for line in lines:
+            self.handle(self.transport, *line.split())
+
+
+async def listen(handle):
+    server = await asyncio.get_running_loop().create_server(lambda: Lines(handle), "127.0.0.1", 0)
+    return server.sockets[0].getsockname()
+
+
+async def connect(address, handle):
+    transport, _ = await asyncio.get_running_loop().create_connection(lambda: Lines(handle), *address)
+    return transport
+
+
+class Server:
+    def __init__(self, index):
+        self.index, self.active, self.queue, self.hangs = index, 0, collections.deque(), False
+        self.latencies_s, self.mean_s = [], 0.0
+
+    def receive(self, connection, request):
+        self.queue.append((connection, request, rig.now()))
+        self.start_next()
+
+    def start_next(self):
+        if self.queue and self.active < CONCURRENCY:
+            self.active += 1
+            call_later(random.expovariate(1 / SERVICE_S), self.finish, *self.queue.popleft())
+
+    def finish(self, connection, request, arrived_at):
+        if self.hangs:
+            return
+        self.active -= 1
+        self.latencies_s.append(rig.now() - arrived_at)
+        connection.write(request + b" ok\n")
+        self.start_next()
+
+    def send_heartbeats(self, udp, inboxes, interval_s):
+        if self.hangs:
+            return
+        if self.latencies_s:
+            self.mean_s, self.latencies_s = sum(self.latencies_s) / len(self.latencies_s), []
+        for inbox in inboxes:
+            udp.sendto(json.dumps([self.index, self.active, self.mean_s]).encode(), inbox)
+        call_later(interval_s, self.send_heartbeats, udp, inboxes, interval_s)
+
+
+class Balancer(asyncio.DatagramProtocol):
+    def __init__(self, interval_s):
+        self.failure_timeout_s = MISSED_HEARTBEATS * interval_s
+        self.active, self.latency_s, self.heard_at = [0] * SERVERS, [0.0] * SERVERS, [rig.now()] * SERVERS
+        self.by_latency, self.in_flight, self.connections = random.sample(range(SERVERS), SERVERS), {}, []
+
+    def datagram_received(self, data, _address):
+        server, self.active[server], self.latency_s[server] = json.loads(data)
+        self.heard_at[server] = rig.now()
+        self.by_latency.sort(key=self.latency_s.__getitem__)
+
+    def select(self):
+        """Returns a server by availability, then capacity, then the lowest latency, or None."""
+        oldest = rig.now() - self.failure_timeout_s
+        eligible = (s for s in self.by_latency if self.heard_at[s] > oldest and self.active[s] < CONCURRENCY)
+        return next(eligible, None)
+
+    def route(self, client, request):
+        server = self.select()
+        if server is None:
+            client.write(request + b" rejected\n")
+            return
+        self.active[server] += 1
+        self.in_flight[request] = client, server, call_later(TIMEOUT_S, self.respond, None, request, b"timeout")
+        self.connections[server].write(request + b"\n")
+
+    def respond(self, _connection, request, status):
+        if request in self.in_flight:
+            client, server, timer = self.in_flight.pop(request)
+            timer.cancel()
+            self.active[server] = max(0, self.active[server] - 1)
+            client.write(request + b" " + status + b"\n")
+
+
+async def main(name, run):
+    cell, loop = CELLS[name], asyncio.get_running_loop()
+    sent_at, statuses, latencies_ms, lags_ms = {}, collections.Counter(), [], []
+
+    def record_response(_connection, request, status):
+        if request in sent_at:
+            statuses[status] += 1
+            latency_s = rig.now() - sent_at.pop(request)
+            if status != b"rejected":
+                latencies_ms.append(1000 * latency_s)
+
+    servers = [Server(index) for index in range(SERVERS)]
+    addresses, inboxes, fronts = [await listen(server.receive) for server in servers], [], []
+    for _ in range(cell.balancers):
+        inbox, balancer = await loop.create_datagram_endpoint(lambda: Balancer(cell.interval_s), ("127.0.0.1", 0))
+        balancer.connections = [await connect(address, balancer.respond) for address in addresses]
+        inboxes.append(inbox.get_extra_info("sockname"))
+        fronts.append(await connect(await listen(balancer.route), record_response))
+    udp = socket.socket(type=socket.SOCK_DGRAM)
+    for server in servers:
+        call_later(random.random() * cell.interval_s, server.send_heartbeats, udp, inboxes, cell.interval_s)
+    call_later(HANG_AT_S, setattr, servers[0], "hangs", cell.has_hang)
+    start, due_s, number = rig.now(), 0.0, 0
+    while (due_s := due_s + random.expovariate(cell.load * SERVERS * CONCURRENCY / SERVICE_S)) < DURATION_S:
+        if start + due_s > rig.now():
+            await rig.sleep_until(start + due_s)
+        number += 1
+        if due_s >= WARMUP_S:
+            sent_at[b"%d" % number] = rig.now()
+            lags_ms.append(1000 * (rig.now() - start - due_s))
+        random.choice(fronts).write(b"%d\n" % number)
+    while sent_at:
+        await asyncio.sleep(0.1)
+    rig.print_rows(
+        name,
+        run,
+        requests=statuses.total(),
+        rejected=statuses[b"rejected"],
+        timed_out=statuses[b"timeout"],
+        latency_ms_mean=sum(latencies_ms) / len(latencies_ms),
+        latency_ms_p99=rig.quantile(latencies_ms, 0.99),
+        send_lag_ms_p99=rig.quantile(lags_ms, 0.99),
+    )
+
+
+rig.record(main, CELLS)
