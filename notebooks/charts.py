@@ -12,10 +12,10 @@ from IPython.display import Markdown
 
 # The figures that lbsim draws have the same colors.
 PALETTE = tomllib.loads(Path(__file__).with_name("colors.toml").read_text(encoding="utf-8"))
-COLORS, SPARE_COLORS = PALETTE["named"], PALETTE["spare"]
+COLORS, SPARE_COLORS, SHADES = PALETTE["named"], PALETTE["spare"], PALETTE["shades"]
 # For marks that are not the subject of a figure.
 GRAY = "#9A9A9A"
-# For lines with the same color, such as the variants of a policy.
+# For more lines than there are colors.
 DASHES = [[1, 0], [6, 3], [2, 2], [9, 3, 2, 3]]
 
 # Axis titles by column. `title_of` derives the others from the name of the column.
@@ -147,14 +147,20 @@ class Axis:
         )
 
 
-def line_styles(names):
-    """Returns the color and the dash pattern of each line. The part of a name before a comma decides its color."""
-    styles, spare = {}, {}
+def line_styles(names, is_ordered=False):
+    """Returns the color and the dash pattern of each line. `is_ordered` gives shades of one color, from light to dark.
+
+    Otherwise the first line of a policy or a design has its color. The part of a name before a comma says which that is.
+    """
+    if is_ordered:
+        return {name: (SHADES[index * (len(SHADES) - 1) // max(1, len(names) - 1)], DASHES[0]) for index, name in enumerate(names)}
+    styles, unused, spares = {}, dict(COLORS), 0
     for name in names:
-        kind = name.removesuffix(f" {SHORT_SIGN}").split(",")[0]
-        color = COLORS.get(kind) or spare.setdefault(kind, SPARE_COLORS[len(spare) % len(SPARE_COLORS)])
-        uses = sum(color == used for used, _ in styles.values())
-        styles[name] = color, DASHES[uses % len(DASHES)]
+        if color := unused.pop(name.removesuffix(f" {SHORT_SIGN}").split(",")[0], None):
+            styles[name] = color, DASHES[0]
+        else:
+            rounds, index = divmod(spares, len(SPARE_COLORS))
+            styles[name], spares = (SPARE_COLORS[index], DASHES[rounds % len(DASHES)]), spares + 1
     return styles
 
 
@@ -247,11 +253,17 @@ def bars(data, y, label):
     return with_sign_explained(base.mark_bar().encode(x=alt.X("value:Q", **axis), color=color) + intervals, data)
 
 
-def lines_by_axes(data, x, y, axes, **options):
-    """Plots one line per policy or, with one policy, per value of the last of `axes`. The other axes get panels."""
-    has_policies = data["policy"].n_unique() > 1 or not axes
-    outer = axes if has_policies else axes[:-1]
-    data = data.with_columns(line=pl.col("policy") if has_policies else describe(axes[-1:]), panel=describe(outer))
+def lines_by_axes(data, x, y, axes, numbers={}, **options):
+    """Plots one line per policy or, with one policy, per value of the last of `axes`. The other axes get panels.
+
+    `numbers` has the column of numbers of each numeric axis. The last of those gets the lines instead, and the policies get panels.
+    """
+    keys = [*axes, "policy"] if data["policy"].n_unique() > 1 or not axes else axes
+    by = [*keys, *(key for key in keys if numbers.get(key))][-1]
+    outer = [key for key in keys if key != by]
+    if numbers.get(by):
+        data, options["is_ordered"] = data.sort(numbers[by], maintain_order=True), True
+    data = data.with_columns(line=pl.col(by) if by == "policy" else describe([by]), panel=describe(outer))
     values = data[y].cast(pl.Float64).drop_nulls()
     if len(values) and 0 < values.max() <= LOG_SPAN * values.min():
         # A linear axis starts at zero, so that small differences look small.
@@ -259,7 +271,7 @@ def lines_by_axes(data, x, y, axes, **options):
     return lines(data, x, y, "line", panel="panel" if outer else None, **options)
 
 
-def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, is_nested=False, title="", size=None):
+def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, is_nested=False, is_ordered=False, title="", size=None):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
     If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them. Rows of `points.csv` get the `MARKS` that apply.
@@ -270,6 +282,7 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     bound:           A column of lower bounds. A dotted line shows the lowest at each x in each panel.
     shade:           The start and the end of a period on the x-axis. The lines then have no dots.
     is_nested:       Whether each line is thinner than the one before, so that lines that coincide stay visible.
+    is_ordered:      Whether the lines are ascending numbers, and get shades of one color.
     size:            The width and the height of a panel, in pixels. Wide panels are stacked.
     """
     low, high = (f"{y}_ci_{end}" if f"{y}_ci_low" in data.columns else y for end in ("low", "high"))
@@ -283,8 +296,8 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     x_axis = Axis.fit(x, x_values, margin=0.02, **{"ticks": x_values if is_grid else None} | x_axis)
     y_axis = Axis.fit(y, [*rows["y"], *rows["bound"], *references.values()], **y_axis)
     width, height = size or ((230, 170) if panel else (520, 280))
-    styles = line_styles(rows["name"].unique(maintain_order=True))
-    colors = {name: COLORS.get(name, "#777") for name in [*references, BOUND_LABEL]} | {name: color for name, (color, _) in styles.items()}
+    styles = line_styles([*rows["name"].unique(maintain_order=True), *references], is_ordered)
+    colors = {BOUND_LABEL: "#777"} | {name: color for name, (color, _) in styles.items()}
     dashes = alt.Scale(domain=list(styles), range=[dash for _, dash in styles.values()])
     color = alt.Color("name:N", scale=alt.Scale(domain=list(colors), range=list(colors.values())), legend=None)
     shapes = {mark: shape for mark, shape in MARKS.items() if rows["marks"].list.contains(mark).any()}

@@ -52,7 +52,7 @@ const DEFAULT_MEMORY_MB: u32 = 4_000;
     describe(&quick_grid()),
 ))]
 pub struct ScaleArgs {
-    /// Use a smaller default grid, which takes about two minutes
+    /// Use a smaller default grid, which takes about three minutes
     #[arg(long)]
     quick: bool,
     #[command(flatten)]

@@ -33,22 +33,24 @@ const SERVERS_Y: f64 = 262.0;
 /// The height of the longest queue.
 const QUEUE_HEIGHT: f64 = 135.0;
 
+/// The styles have no CSS variables, which librsvg draws in black.
 const START: &str = r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 820 366" role="img">
 <title>Eight load balancers send the same requests to ten servers. With lowest_latency, long queues move from server to server. With adaptive, the load stays even.</title>
 <style>
-svg{--page:#fbfaf8;--ink:#1d1e20;--soft:#5f6268;--line:#dddbd6;--a:#D55E00;--b:#0072B2;--c:#0f9272;font:15px system-ui,-apple-system,"Segoe UI",Arial,sans-serif}
-@media(prefers-color-scheme:dark){svg{--page:#15171a;--ink:#ecebe7;--soft:#a2a6ad;--line:#34383e;--a:#ff8f3a;--b:#58a9f5;--c:#2fc49c}}
-.a{color:var(--a)}.b{color:var(--b)}text{fill:var(--soft)}.ink{fill:var(--ink)}.middle{text-anchor:middle}
-.strong{fill:currentColor;font-size:20px;font-weight:700}.box{fill:var(--page);stroke:var(--soft)}
-.load{stroke:currentColor;stroke-width:24}.view{stroke:var(--ink);stroke-width:3}.heart{fill:var(--c)}
+svg{font-size:15px;font-family:system-ui,-apple-system,"Segoe UI",Arial,sans-serif;color:#5f6268}
+.a{color:#D55E00}.b{color:#0072B2}text{fill:#5f6268}.ink{fill:#1d1e20}.middle{text-anchor:middle}
+.strong{fill:currentColor;font-size:20px;font-weight:700}.page{fill:#fbfaf8;stroke:#dddbd6}.box{fill:#fbfaf8;stroke:#5f6268}
+.load{stroke:currentColor;stroke-width:24}.view{stroke:#1d1e20;stroke-width:3}.heart{fill:#0f9272}
 .flow{stroke:currentColor;opacity:.6;stroke-linecap:round;stroke-dasharray:0 14;animation:flow .25s linear infinite}
 @keyframes flow{to{stroke-dashoffset:-14}}
+@media(prefers-color-scheme:dark){svg{color:#a2a6ad}.a{color:#ff8f3a}.b{color:#58a9f5}text{fill:#a2a6ad}.ink{fill:#ecebe7}
+.page{fill:#15171a;stroke:#34383e}.box{fill:#15171a;stroke:#a2a6ad}.view{stroke:#ecebe7}.heart{fill:#2fc49c}}
 </style>
 <defs><path id="heart" d="M0 6C-11-1-5-10 0-3.5C5-10 11-1 0 6z"/></defs>
-<rect x=".5" y=".5" width="819" height="365" rx="10" style="fill:var(--page);stroke:var(--line)"/>
+<rect x=".5" y=".5" width="819" height="365" rx="10" class="page"/>
 "#;
 
-const LEGEND: &str = r##"<g transform="translate(25 348)" style="color:var(--soft)">
+const LEGEND: &str = r##"<g transform="translate(25 348)">
 <path class="flow" stroke-width="4" d="M0-5h30"/><text x="38">requests</text>
 <path class="load" d="M138 2v-14"/><text x="158">server load</text>
 <path class="view" d="M268-5h28"/><text x="304">what load balancer 0 believes</text>
