@@ -44,31 +44,42 @@ pub fn reference<T: Settings + Default>() -> Vec<KeyDoc> {
     keys
 }
 
-/// Improves the errors for top-level keys that were written below a section header, where TOML
-/// assigns them to that section.
+/// Improves the errors for keys in the wrong table. A key may lack the start of its path. In a file, a
+/// top-level key may stand below a section header, where TOML assigns it to that section.
 pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
     let mut misplaced = Vec::new();
     for error in errors
         .iter_mut()
         .filter(|error| error.kind == ErrorKind::UnknownKey)
     {
-        let Some((table, key)) = error.key.rsplit_once('.') else {
-            continue;
-        };
+        let (table, key) = error.key.rsplit_once('.').unwrap_or_default();
+        let is_top_level = |doc: &KeyDoc| doc.path == key && !doc.shape.is_table();
         if key == "duration" && path_covers("faults", table) {
             error.fix = Some("the duration of a fault is `for`".to_owned());
-        } else if !error.origin.is_option()
-            && keys
-                .iter()
-                .any(|doc| doc.path == key && !doc.shape.is_table())
-        {
+        } else if !error.origin.is_option() && keys.iter().any(is_top_level) {
             misplaced.push(key.to_owned());
             error.allowed = None;
             error.fix = Some(format!(
                 "`{key}` is a top-level key; move it above the first [section]"
             ));
+        } else if let paths @ [_, ..] = &complete_path(&error.key, keys)[..] {
+            error.allowed = None;
+            error.quick_fixes.clear();
+            error.fix = Some(format!("did you mean `{}`?", paths.join("` or `")));
         }
     }
     // A misplaced key is not also reported as missing.
     errors.retain(|error| !misplaced.contains(&error.key));
+}
+
+/// Returns the shortest paths that end with `end`, such as `servers.0.backlog` for `backlog`.
+fn complete_path(end: &str, keys: &[KeyDoc]) -> Vec<String> {
+    let (end, depth) = (format!(".{end}"), |path: &str| path.matches('.').count());
+    let paths = keys.iter().map(|doc| doc.path);
+    let paths = paths.filter(|path| path.ends_with(&end) && !path_covers("faults", path));
+    let shortest = paths.clone().map(depth).min();
+    paths
+        .filter(|path| Some(depth(path)) == shortest)
+        .map(|path| path.replace(".N.", ".0."))
+        .collect()
 }

@@ -11,8 +11,6 @@ use sim_core::settings::prelude::{KeyDoc, Shape};
 use sim_core::settings::reader::{join, path_covers};
 use sim_core::settings::units::parse_duration;
 
-use super::join_truncated;
-
 /// Words that users try as keys, mostly the names of options, with the real key and an example.
 const INTENDED_KEYS: [(&str, &str, &str); 5] = [
     ("rate", "workload.arrivals.poisson.rate", "1200/s"),
@@ -79,19 +77,6 @@ fn intended_key(error: &ConfigError) -> Option<(&'static str, &'static str)> {
     Some((key, example))
 }
 
-/// Suggests the keys that end with the unknown key of `error`, such as `servers.0.backlog` for `backlog`.
-fn suggest_longer_keys(error: &ConfigError) -> Option<String> {
-    let end = format!(".{}", error.key);
-    let paths = KEYS.iter().map(|key| key.path);
-    let paths = paths.filter(|path| path.ends_with(&end) && !path.starts_with("faults."));
-    let mut keys: Vec<String> = paths
-        .map(|path| format!("`{}`", path.replace(".N.", ".0.")))
-        .collect();
-    keys.sort_by_key(|key| key.matches('.').count());
-    (error.kind == ErrorKind::UnknownKey && !keys.is_empty())
-        .then(|| format!("did you mean {}?", join_truncated(&keys)))
-}
-
 /// Returns whether `error` is about a distribution that was written as a plain duration.
 fn is_duration_for_distribution(error: &ConfigError) -> bool {
     let value = error.value_text.as_deref().unwrap_or_default();
@@ -132,13 +117,8 @@ pub fn with_hint(error: &ConfigError) -> ConfigError {
         } else {
             format!("the key is `{key}`")
         }
-    } else if let Some(fix) = describe_switch(error).or_else(|| suggest_longer_keys(error)) {
+    } else if let Some(fix) = describe_switch(error) {
         fix
-    } else if let (Origin::Override(_), [QuickFix::AddLine(line)]) =
-        (&error.origin, &error.quick_fixes[..])
-    {
-        let table = error.key.rsplit_once('.').unwrap_or_default().0;
-        format!("add --set '{table}.{}'", line.replacen(" = ", "=", 1))
     } else if error.key == "warmup" && error.origin == Origin::File && error.fix.is_none() {
         return error.clone().fix("change it here, or with --warmup TIME");
     } else if is_duration_for_distribution(error) {
