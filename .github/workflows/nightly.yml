@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [statistics, notebooks, campaign --except statistics notebooks]
+        steps: [engine, commands, notebooks, campaign --except engine commands notebooks]
     runs-on: ubuntu-latest
     # The same image as in ci.yml, for the same version of HAProxy.
     container:

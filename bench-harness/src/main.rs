@@ -22,7 +22,7 @@ enum Command {
     Speed(speed::SpeedArgs),
     /// Compare instructions per request with the recorded ones; exit 1 if they rose, 77 if skipped
     Instructions(instructions::InstructionsArgs),
-    /// Check the simulator against queueing theory and published results; exit 1 if it disagrees. This takes about 16 CPU-minutes
+    /// Check the simulator against queueing theory and published results; exit 1 if it disagrees. This takes about 20 CPU-minutes
     Selftest(selftest::SelftestArgs),
 }
 

@@ -34,14 +34,6 @@ pub fn max_width() -> usize {
     TERMINAL_WIDTH.load(Relaxed)
 }
 
-/// Formats the notes below a table, after an empty line. Returns an empty string if there are none.
-pub fn footnotes(lines: &[String]) -> String {
-    if lines.is_empty() {
-        return String::new();
-    }
-    format!("\n{}", style::dim(wrap(&lines.join("\n"))))
-}
-
 /// Joins texts as in a sentence: `a, b and c`. A long list is truncated like [`join_truncated`].
 pub fn join_with_and(texts: &[String]) -> String {
     match texts {

@@ -89,29 +89,22 @@ pub fn search_results<T: Listed>([named, others]: &[Vec<T>; 2], word: &str) -> S
         sections.push(heading.repeat(sections.len()) + &T::matches(rest));
     }
     if let Some(name_width) = others.iter().map(|entry| entry.name().len()).max() {
-        let to_line = |entry: &T| {
-            let mention = find_mention(entry, word).unwrap_or_default();
-            let lines = break_line(
-                &mention,
-                max_width().saturating_sub(name_width + "  ......".len()),
-            );
-            let index = lines
-                .iter()
-                .position(|line| mentions(line, word))
-                .unwrap_or(0);
-            let [before, after] =
-                [index, lines.len() - index - 1].map(|cut| "...".repeat(cut.min(1)));
-            format!(
-                "{:name_width$}  {before}{}{after}\n",
-                entry.name(),
-                lines[index].trim_end()
-            )
-        };
-        let heading = style::heading(format!("These mention `{word}`"));
-        let lines: String = others.iter().map(to_line).collect();
-        sections.push(format!("{heading}\n{lines}"));
+        let width = max_width().saturating_sub(name_width + "  ......".len());
+        let mut table = Table::new([""; 2]);
+        table.push_line(style::heading(format!("These mention `{word}`")));
+        let row = |entry: &T| [entry.name().to_owned(), quote_mention(entry, word, width)];
+        sections.push(table.rows(others.iter().map(row)).to_string());
     }
     sections.join("\n")
+}
+
+/// Returns at most `width` columns of the text in which `entry` has `word`. Dots stand for the rest.
+fn quote_mention(entry: &impl Entry, word: &str, width: usize) -> String {
+    let lines = break_line(&find_mention(entry, word).unwrap_or_default(), width);
+    let index = lines.iter().position(|line| mentions(line, word));
+    let (before, rest) = lines.split_at(index.unwrap_or(0));
+    let dots = |cut: &[String]| if cut.is_empty() { "" } else { "..." };
+    [dots(before), rest[0].trim_end(), dots(&rest[1..])].concat()
 }
 
 /// Formats the topics of `lbsim list`, given as pairs of name and description.
