@@ -12,10 +12,11 @@ use sim_core::settings::reader::{join, path_covers};
 use sim_core::settings::units::parse_duration;
 
 /// Words that users try as keys, mostly the names of options, with the real key and an example.
-const INTENDED_KEYS: [(&str, &str, &str); 5] = [
+const INTENDED_KEYS: [(&str, &str, &str); 6] = [
     ("rate", "workload.arrivals.poisson.rate", "1200/s"),
     ("balancers", "nodes.count", "4"),
     ("servers", "servers.0.count", "40"),
+    ("concurrency", "servers.0.concurrency", "12"),
     (
         "service_time",
         "servers.0.service_time.exponential.mean",

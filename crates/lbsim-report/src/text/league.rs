@@ -127,7 +127,7 @@ fn worst_fleets(league: &League, entry: &Entry, candidate: &Candidate) -> Option
         return None;
     }
     let header = ["FLEET", "LOSES IN", "THIS POLICY", "BEST", "BEST POLICY"];
-    let table = Table::new(header).numbers(2..4);
+    let table = Table::new(header).numbers(2..4).indent(2);
     let commands = losses.iter().map(|loss| {
         // A line break could split the quoted formula, so the terminal wraps this line itself.
         format!("  {}\n", command(loss.seed, entry, candidate))
