@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [engine, commands, notebooks, campaign --except engine commands notebooks]
+        steps: [engine, commands, generated, notebooks, campaign --except engine commands generated notebooks]
     runs-on: ubuntu-latest
     # The same image as in ci.yml, for the same version of HAProxy.
     container:
