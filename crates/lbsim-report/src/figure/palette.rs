@@ -120,7 +120,7 @@ mod tests {
                 "{policy}"
             );
             assert!(
-                !readme.contains(policy) || readme.contains(color),
+                !readme.contains(policy) || readme.contains(&format!(".{hue}{{color:{color}}}")),
                 "{policy}"
             );
         }
