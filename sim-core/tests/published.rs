@@ -5,8 +5,8 @@
 //! must be within five standard deviations of the expected value.
 
 use sim_core::config::Scenario;
-use sim_core::config::params::RunParams;
 use sim_core::messages::attempt_result::{AttemptResult, Status};
+use sim_core::params::RunParams;
 use sim_core::policy::PolicyState;
 use sim_core::policy::view::blocklist::BlockReasons;
 use sim_core::policy::view::{Candidates, Freshness, View};

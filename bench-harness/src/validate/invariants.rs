@@ -1,6 +1,6 @@
 //! Invariants that every run must satisfy. The engine itself asserts the conservation of requests.
 
-use sim_core::model::result::Counts;
+use sim_core::metrics::run_result::Counts;
 
 use super::template::RunView;
 

@@ -3,7 +3,8 @@
 //! Times are in mean service times unless the name of the measurement has a unit.
 
 use sim_core::metrics::MetricId;
-use sim_core::model::result::{RequestOutcome, ServerResult};
+use sim_core::metrics::run_result::ServerResult;
+use sim_core::model::failure::RequestOutcome;
 use sim_core::util::histogram::{bucket_index, bucket_upper_bound};
 use sim_core::util::time::{SECOND, seconds};
 

@@ -3,7 +3,8 @@
 use sim_core::config::fault_schedule::CrashMode;
 use sim_core::config::{Fault, FaultKind, Scenario, Targets};
 use sim_core::metrics::MetricId;
-use sim_core::model::result::{RequestOutcome, RunResult, SeriesBin};
+use sim_core::metrics::run_result::{RunResult, SeriesBin};
+use sim_core::model::failure::RequestOutcome;
 use sim_core::util::rng::{Purpose, RngExt, stream};
 use sim_core::util::time::{Nanos, SECOND};
 

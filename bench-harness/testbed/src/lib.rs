@@ -18,10 +18,10 @@ pub use proxy_process::run;
 use std::net::SocketAddrV4;
 
 use sim_core::config::Scenario;
-use sim_core::config::params::RunParams;
 use sim_core::engine::load_generator::{self, Request};
+use sim_core::metrics::run_result::Counts;
 use sim_core::model::arrivals::TraceRecord;
-use sim_core::model::result::Counts;
+use sim_core::params::RunParams;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
 /// A trial is on schedule if the p99 of how late its requests were sent is at most this. Timeouts of

@@ -19,9 +19,9 @@ use std::net::SocketAddrV4;
 use lbsim_testbed::{Program, Proxy, Trial, TrialResult, Upstream};
 use sim_core::config::Scenario;
 use sim_core::config::fault_schedule::ServerChange;
-use sim_core::config::params::RunParams;
 use sim_core::model::arrivals::TraceRecord;
-use sim_core::model::result::RequestOutcome;
+use sim_core::model::failure::RequestOutcome;
+use sim_core::params::RunParams;
 use sim_core::util::time::{MILLISECOND, Nanos};
 use toml::{Table, Value};
 

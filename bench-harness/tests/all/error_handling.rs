@@ -4,9 +4,9 @@ use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::config::Scenario;
 use sim_core::config::fault_schedule::{CrashMode, ServerChange};
-use sim_core::config::params::RunParams;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
+use sim_core::params::RunParams;
 use toml::Table;
 
 use crate::accuracy_page::{PAGE, assert_quoted};

@@ -11,9 +11,9 @@ use lbsim_runner::files;
 use lbsim_runner::study::Study;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::MetricId;
-use sim_core::metrics::results::RunMetrics;
-use sim_core::model::node_frame::MessageKind;
-use sim_core::model::result::Frame;
+use sim_core::metrics::node_frame::MessageKind;
+use sim_core::metrics::run_metrics::RunMetrics;
+use sim_core::metrics::run_result::Frame;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
 /// The policy, the CSS class and the caption of each panel.

@@ -15,7 +15,7 @@ use std::fmt;
 use serde::Serialize;
 use sim_core::config::Scenario;
 use sim_core::metrics::incident::judged_excess;
-use sim_core::metrics::results::RunMetrics;
+use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::stability::queues_keep_growing;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};

@@ -27,8 +27,8 @@ use sim_core::metrics::columns::{
     DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PERIOD_COLUMNS, PartColumn,
     SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
 };
-use sim_core::metrics::results::{MetricIndex, latency_quantiles};
-use sim_core::model::result::RunResult;
+use sim_core::metrics::run_metrics::{MetricIndex, latency_quantiles};
+use sim_core::metrics::run_result::RunResult;
 use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 

@@ -23,7 +23,6 @@
 
 use bevy_ecs::prelude::*;
 
-use crate::config::params::RunParams;
 pub use crate::messages::Responses;
 pub(crate) use crate::node::cluster::ClusterView;
 pub(crate) use crate::node::counters::NodeCounters;
@@ -32,6 +31,7 @@ pub(crate) use crate::node::health::HealthMonitor;
 pub use crate::node::peer_messages::{PeerInbox, PeerOutbox};
 pub use crate::node::requests::InFlight;
 pub use crate::node::traffic::Traffic;
+use crate::params::RunParams;
 pub use crate::policy::PolicyState;
 pub use crate::policy::view::View;
 pub use crate::server::Servers;

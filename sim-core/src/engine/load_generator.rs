@@ -1,10 +1,10 @@
 //! Generates the requests of a run without simulating it, so that they can be sent to a real system.
 
-use crate::config::params::RunParams;
 use crate::config::{BadResponse, Scenario};
 pub use crate::messages::work::{Work, WorkFormat};
 use crate::model::arrivals::TraceRecord;
 use crate::node::traffic::{Arrival, Traffic};
+use crate::params::RunParams;
 use crate::util::ids::NodeId;
 use crate::util::time::Nanos;
 

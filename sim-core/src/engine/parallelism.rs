@@ -12,7 +12,7 @@
 //! the threshold executes exactly as it does with one thread.
 
 use crate::config::Scenario;
-use crate::config::params::RunParams;
+use crate::params::RunParams;
 use crate::util::time::seconds;
 
 /// The work per tick, in requests, that each thread must get before a run uses that many threads.

@@ -10,7 +10,7 @@ use super::monitors::{Assignment, SUBSCRIPTION_BYTES};
 use super::peer_messages::{MAX_PAYLOAD_BYTES, Payload, PeerOutbox, Transmission};
 use super::statuses::NodeStatuses;
 use super::subscriptions::Subscriptions;
-use crate::config::params::RunParams;
+use crate::params::RunParams;
 use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, SimRng};
 

@@ -10,9 +10,9 @@
 
 use super::subscriptions::Subscriptions;
 use crate::config::Fanout;
-use crate::config::params::RunParams;
-use crate::config::params::zones::joins_later;
-use crate::model::hashing::Hasher;
+use crate::params::RunParams;
+use crate::params::zones::joins_later;
+use crate::policy::hashing::Hasher;
 use crate::util::ids::NodeId;
 
 /// The size of a request to start or stop sending heartbeats: node ID (4) and kind (4).

@@ -3,9 +3,9 @@
 use bevy_ecs::prelude::Resource;
 
 use super::traffic::Traffic;
-use crate::config::params::RunParams;
 use crate::config::{Arrivals, Scenario};
 use crate::model::arrivals::{TraceRecord, TraceSource};
+use crate::params::RunParams;
 use crate::util::error::UserError;
 use crate::util::time::Nanos;
 

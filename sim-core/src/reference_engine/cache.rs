@@ -1,7 +1,7 @@
 //! The cache of a server in the reference engine: a list of keys, least recently used first.
 
 use super::server::{Attempt, Server};
-use crate::config::params::server_behavior::CacheParams;
+use crate::params::server_behavior::CacheParams;
 use crate::util::rng::mix;
 use crate::util::time::{Nanos, round_to_u64};
 

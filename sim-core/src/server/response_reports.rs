@@ -7,9 +7,9 @@
 use super::ServerSnapshot;
 use super::heartbeat_faults::apply_lie;
 use crate::config::fault_schedule::HeartbeatChange;
-use crate::config::params::RunParams;
 use crate::messages::Status;
 use crate::messages::load_signal::{ResponseReport, SignalMessage};
+use crate::params::RunParams;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 

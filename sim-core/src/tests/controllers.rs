@@ -8,7 +8,7 @@ use rayon::prelude::*;
 use super::{is_chosen, is_complete, run};
 use crate::config::Scenario;
 use crate::engine::prelude::*;
-use crate::model::result::RunResult;
+use crate::metrics::run_result::RunResult;
 use crate::util::rng::{Purpose, SimRng, stream, uniform_below};
 
 const FLEET: &str = r#"

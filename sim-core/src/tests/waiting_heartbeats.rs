@@ -10,7 +10,7 @@ use crate::config::{Arrivals, Scenario};
 use crate::engine::components::Heartbeats;
 use crate::engine::schedule::Phase;
 use crate::engine::simulation::{Options, Simulation};
-use crate::model::result::RunResult;
+use crate::metrics::run_result::RunResult;
 use crate::util::time::SECOND;
 
 /// The result of a run, and how the engine got there.

@@ -6,7 +6,7 @@
 
 use sim_core::config::{FaultKind, Scenario, Slowdown};
 use sim_core::metrics::MetricId;
-use sim_core::metrics::results::{MetricIndex, RunMetrics};
+use sim_core::metrics::run_metrics::{MetricIndex, RunMetrics};
 use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 

@@ -12,8 +12,7 @@
 //! Faults begin and end on quantum boundaries. They only add to a delay, so a message still arrives
 //! in a later tick.
 //!
-//! Each message has a random stream of its own. So a fault changes no other random number, and the
-//! engine may ask about a message in any order, and more than once.
+//! `params/network.rs` computes the arrival time of a message from these rules.
 
 use std::ops::Range;
 
@@ -21,18 +20,12 @@ use super::selector::{NODES, SERVERS};
 use super::{ONE, Targets};
 use crate::config::Scenario;
 use crate::config::fleet::zones::ranges;
-use crate::config::params::RunParams;
 use crate::messages::{Dispatch, REGISTRY_ID, ServerMessage};
 use crate::settings::prelude::*;
 use crate::settings::units::MAX_DURATION_NS;
-use crate::util::rng::{Purpose, SimRng, draw_bool, mix, stream};
-use crate::util::time::{MILLISECOND, Nanos};
+use crate::util::rng::{SimRng, draw_bool};
+use crate::util::time::Nanos;
 
-/// Time until TCP first retransmits a lone packet. Each further retransmission doubles the total wait.
-/// The rule was fitted to one Linux kernel on loopback; see `docs/explanation/accuracy.md`.
-const RETRANSMISSION_NS: Nanos = 200 * MILLISECOND;
-/// `tcp_retries2` in Linux. In the model, the last retransmission always arrives, after 55 minutes.
-const MAX_RETRANSMISSIONS: u32 = 15;
 /// Added to the index of a fault for its remote side, so that the sides draw different targets.
 pub(super) const OTHER_SIDE: usize = 1 << 31;
 
@@ -219,14 +212,18 @@ impl Host {
 }
 
 /// The class, the sender and the receiver of a message.
-///
-/// Functions that are never inlined take its fields one by one. A whole route is passed in memory, which
-/// the request loops would have to write even if the run has no fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
     channel: Channel,
     from: Host,
     to: Host,
+}
+
+impl Route {
+    /// Returns numbers that identify the route, to seed the random stream of a message.
+    pub(crate) const fn keys(self) -> [u64; 3] {
+        [self.channel as u64, self.from.key(), self.to.key()]
+    }
 }
 
 impl Channel {
@@ -343,11 +340,15 @@ impl Links {
             .filter(move |fault| fault.acts(route.channel, at_ns, sends))
     }
 
-    /// Returns the end of a cut of these messages at `at_ns`, if there is one.
+    /// Returns whether any fault acts on a message that would arrive at `at_ns`.
+    pub(crate) fn affects(&self, route: Route, at_ns: Nanos) -> bool {
+        self.on(route, at_ns).next().is_some()
+    }
+
+    /// Returns the end of a cut of `route` at `at_ns`, if there is one.
     #[cold]
     #[inline(never)]
-    fn cut_end_ns(&self, channel: Channel, from: Host, to: Host, at_ns: Nanos) -> Option<Nanos> {
-        let route = channel.route(from, to);
+    fn cut_end_ns(&self, route: Route, at_ns: Nanos) -> Option<Nanos> {
         let cut = self.on(route, at_ns).find(|fault| fault.keys.is_cut());
         cut.map(|fault| fault.span_ns.end)
     }
@@ -355,10 +356,7 @@ impl Links {
     /// Returns whether all messages on `route` that arrive at `at_ns` are lost.
     #[inline]
     pub(crate) fn is_cut(&self, route: Route, at_ns: Nanos) -> bool {
-        !self.is_empty()
-            && self
-                .cut_end_ns(route.channel, route.from, route.to, at_ns)
-                .is_some()
+        !self.is_empty() && self.cut_end_ns(route, at_ns).is_some()
     }
 
     /// Returns the end of a cut in either direction of `route`. A connection needs both.
@@ -367,14 +365,19 @@ impl Links {
         if self.is_empty() {
             return None;
         }
-        let Route { channel, from, to } = route;
-        (self.cut_end_ns(channel, from, to, at_ns))
-            .or_else(|| self.cut_end_ns(channel, to, from, at_ns))
+        let reverse = route.channel.route(route.to, route.from);
+        self.cut_end_ns(route, at_ns)
+            .or_else(|| self.cut_end_ns(reverse, at_ns))
     }
 
     /// Draws the extra delay of one packet that would arrive at `at_ns`. Returns `None` if the packet is
     /// among the share that a fault loses. Cuts are left to the caller.
-    fn transmit(&self, route: Route, at_ns: Nanos, stream: &mut SimRng) -> Option<Nanos> {
+    pub(crate) fn transmit(
+        &self,
+        route: Route,
+        at_ns: Nanos,
+        stream: &mut SimRng,
+    ) -> Option<Nanos> {
         let mut extra_ns = 0;
         for LinkFault { keys, .. } in self.on(route, at_ns) {
             if let Some(delay_ns) = keys.delay_ns
@@ -387,100 +390,6 @@ impl Links {
             keys.delay_ns.is_none() && !keys.is_cut() && draw_bool(stream, keys.share)
         };
         (!self.on(route, at_ns + extra_ns).any(loses_packet)).then_some(extra_ns)
-    }
-}
-
-/// The arrival times of messages. Without a `network` fault, each costs one comparison.
-impl RunParams {
-    /// Returns the faults of the network.
-    #[inline]
-    pub(crate) const fn links(&self) -> &Links {
-        &self.fault_schedule.links
-    }
-
-    /// Returns when a TCP message arrives that a healthy network would deliver at `due_ns`. If it
-    /// arrives during a cut, its receiver must drop it. `number` tells simultaneous messages apart.
-    #[inline]
-    pub(crate) fn tcp_arrival_ns(&self, route: Route, number: u32, due_ns: Nanos) -> Nanos {
-        if self.links().is_empty() {
-            return due_ns;
-        }
-        self.transmit_over_tcp(route.channel, route.from, route.to, number, due_ns)
-    }
-
-    /// Like [`Self::tcp_arrival_ns`], for the response to the attempt or the health check in `dispatch`.
-    #[inline]
-    pub(crate) fn response_arrival_ns(&self, dispatch: &Dispatch, due_ns: Nanos) -> Nanos {
-        let route = Channel::of(dispatch).to_node(dispatch.server, dispatch.node);
-        self.tcp_arrival_ns(route, dispatch.attempt, due_ns)
-    }
-
-    /// Returns the quantum in which a datagram arrives that a healthy network would deliver at `due_ns`,
-    /// or `None` if a fault drops it. `number` tells simultaneous datagrams apart.
-    #[inline]
-    pub(crate) fn datagram_arrival(&self, route: Route, number: u32, due_ns: Nanos) -> Option<u64> {
-        if self.links().is_empty() {
-            return Some(self.context.ticks.quantum_from(due_ns));
-        }
-        self.transmit_datagram(route.channel, route.from, route.to, number, due_ns)
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn transmit_over_tcp(
-        &self,
-        channel: Channel,
-        from: Host,
-        to: Host,
-        number: u32,
-        due_ns: Nanos,
-    ) -> Nanos {
-        let (links, route) = (self.links(), channel.route(from, to));
-        if links.on(route, due_ns).next().is_none() {
-            return due_ns;
-        }
-        let mut stream = self.message_stream(route, number, due_ns);
-        let mut waited_ns = 0;
-        for _ in 0..MAX_RETRANSMISSIONS {
-            if let Some(extra_ns) = links.transmit(route, due_ns + waited_ns, &mut stream) {
-                return due_ns + waited_ns + extra_ns;
-            }
-            waited_ns = RETRANSMISSION_NS.max(2 * waited_ns);
-        }
-        due_ns + waited_ns
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn transmit_datagram(
-        &self,
-        channel: Channel,
-        from: Host,
-        to: Host,
-        number: u32,
-        due_ns: Nanos,
-    ) -> Option<u64> {
-        let (links, route, ticks) = (self.links(), channel.route(from, to), &self.context.ticks);
-        // A datagram is read at the start of a quantum.
-        let read_ns = ticks.round_up(due_ns);
-        if links.on(route, read_ns).next().is_none() {
-            return Some(ticks.quantum_from(due_ns));
-        }
-        let mut stream = self.message_stream(route, number, due_ns);
-        let arrival = ticks.quantum_from(due_ns + links.transmit(route, read_ns, &mut stream)?);
-        (!links.is_cut(route, arrival * ticks.quantum_ns)).then_some(arrival)
-    }
-
-    /// Returns the random stream of one message.
-    fn message_stream(&self, route: Route, number: u32, due_ns: Nanos) -> SimRng {
-        let parts = [
-            route.channel as u64,
-            route.from.key(),
-            route.to.key(),
-            due_ns,
-        ];
-        let seed = parts.iter().fold(self.seed, |hash, part| mix(hash) ^ part);
-        stream(seed, self.replication, Purpose::NetworkFault, number)
     }
 }
 

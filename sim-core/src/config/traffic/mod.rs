@@ -1,6 +1,6 @@
 //! The requests of a scenario, the clients that send them, and the load that they cause.
 
 pub(super) mod load;
-pub(super) mod requests;
+pub(crate) mod requests;
 pub(super) mod sessions;
 pub(super) mod workload;

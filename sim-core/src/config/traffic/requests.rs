@@ -2,8 +2,10 @@
 
 use crate::config::fleet::topology::{DEFAULT_SERVICE, is_valid_name};
 use crate::config::{ClosedLoop, Scenario};
-use crate::model::distribution::ServiceDistribution;
+use crate::messages::work::Work;
+use crate::model::distribution::{ServiceDistribution, ServiceSampler};
 use crate::settings::prelude::*;
+use crate::util::rng::mix;
 
 /// The name of the default request kind, which uses the servers' own `service_time` distribution.
 pub const DEFAULT_KIND: &str = "default";
@@ -51,9 +53,48 @@ pub(crate) fn mean_ns(kinds: &[RequestKind], default_ns: f64) -> f64 {
         .fold(default_ns, |sum, ns| sum + ns)
 }
 
+/// The run parameters of one request kind. In a list of them, the default kind comes last.
+#[derive(Clone, Debug)]
+pub(crate) struct KindParams {
+    /// Cumulative share of this kind and all earlier ones, in parts per million.
+    shares_ppm: u32,
+    /// Cumulative number of closed-loop clients of this kind and all earlier ones.
+    pub(crate) clients_end: u32,
+    /// Think time of this kind's closed-loop clients, if it has any.
+    pub(crate) think: Option<ServiceSampler>,
+    /// Service time of this kind. If `None`, the server's own distribution applies.
+    pub(crate) service: Option<ServiceSampler>,
+}
+
+/// Picks a kind according to the shares, using a request's work as the random number.
+pub(crate) fn draw_kind(kinds: &[KindParams], work: Work) -> usize {
+    let drawn = (mix(work.to_bits().rotate_left(32)) % u64::from(ALL_PPM)) as u32;
+    kinds.partition_point(|kind| kind.shares_ppm <= drawn)
+}
+
 impl Scenario {
+    /// Returns the run parameters of each request kind, followed by those of the default kind.
+    pub(crate) fn kind_params(&self) -> Vec<KindParams> {
+        let (mut shares_ppm, mut clients_end) = (0, 0_u32);
+        let kinds = self.closed_loops().enumerate().map(|(index, closed_loop)| {
+            let kind = self.requests.get(index);
+            shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
+            clients_end = clients_end
+                .saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
+            let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
+            let service = kind.map(|kind| kind.service_time.sampler());
+            KindParams {
+                shares_ppm,
+                clients_end,
+                think,
+                service,
+            }
+        });
+        kinds.collect()
+    }
+
     /// Returns the names of the request kinds, in the order of
-    /// [`crate::model::result::RunResult::kinds`].
+    /// [`crate::metrics::run_result::RunResult::kinds`].
     pub fn kind_names(&self) -> impl Iterator<Item = &str> {
         names(&self.requests)
     }

@@ -10,8 +10,8 @@ use bevy_ecs::prelude::*;
 use crate::config::Scenario;
 use crate::config::extension::{AnySettings, ExtensionConfig, TABLES};
 use crate::engine::simulation::{RunError, Simulation};
+use crate::metrics::custom::{CUSTOM_METRICS, CustomMetric};
 use crate::settings::schema::Settings;
-use crate::util::statistics::Direction;
 
 static REGISTERED: OnceLock<Vec<CustomExtension>> = OnceLock::new();
 
@@ -45,21 +45,6 @@ impl<E: Extension> AnySettings for E {
     fn count_spares(&self) -> Option<u32> {
         self.spare_servers()
     }
-}
-
-/// A number that an [`Extension`] reports for each run. Results show its mean over the runs.
-#[derive(Clone, Copy, Debug)]
-pub struct CustomMetric {
-    /// The name in `--metric`, CSV files and JSON.
-    pub name: &'static str,
-    /// The unit, such as `requests` or `ms`. A `share` from 0 to 1 is shown as a percentage.
-    pub unit: &'static str,
-    /// Whether lower or higher values are better, or `None` if the metric cannot rank policies.
-    pub better: Option<Direction>,
-    /// One sentence for `lbsim list metrics`.
-    pub description: &'static str,
-    /// Reads the value at the end of a run. `None`, NaN and infinity mean that it is unknown.
-    pub read: fn(&World) -> Option<f64>,
 }
 
 /// An [`Extension`] with a name, for `lbsim_cli::main_with`.
@@ -98,7 +83,12 @@ impl CustomExtension {
     #[doc(hidden)]
     pub fn register(extensions: Vec<Self>) {
         let tables = extensions.iter().map(|extension| extension.table.clone());
-        let is_first = TABLES.set(tables.collect()).is_ok() && REGISTERED.set(extensions).is_ok();
+        let metrics = extensions
+            .iter()
+            .map(|extension| (extension.table.name, extension.metrics));
+        let is_first = TABLES.set(tables.collect()).is_ok()
+            && CUSTOM_METRICS.set(metrics.collect()).is_ok()
+            && REGISTERED.set(extensions).is_ok();
         assert!(is_first, "a program registers its extensions once");
     }
 

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::config::events::Observers;
-use crate::config::params::RunParams;
-use crate::model::events::{EventResult, Notices};
-use crate::model::result::MembershipResult;
+use crate::metrics::events::{EventResult, Notices};
+use crate::metrics::run_result::MembershipResult;
 use crate::node::cluster::ClusterView;
 use crate::node::statuses::{MembershipChange, NodeStatuses};
+use crate::params::RunParams;
 use crate::util::time::Nanos;
 
 /// Tracks each membership change until all nodes know about it.

@@ -1,6 +1,6 @@
 //! Measures how evenly the requests are spread over the servers at one instant.
 
-use crate::model::result::SpreadResult;
+use crate::metrics::run_result::SpreadResult;
 use crate::server::ServerSnapshot;
 
 /// Adds one sample to `result`: the ratio of the highest load to the mean, and whether a request is

@@ -4,8 +4,8 @@ use super::{
     Feature, MetricValue, PartColumn, columns, control_bytes, group, is_integer, mean_ms,
     milliseconds, ratio, window_ns,
 };
-use crate::model::result::RequestOutcome;
-use crate::model::result::utilization;
+use crate::metrics::run_result::utilization;
+use crate::model::failure::RequestOutcome;
 use crate::util::time::seconds;
 
 columns! {

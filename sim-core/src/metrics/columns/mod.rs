@@ -22,12 +22,11 @@ use std::iter::Sum;
 use std::sync::{Mutex, PoisonError};
 
 use crate::config::{Scenario, ServerGroup};
-use crate::engine::prelude::CustomExtension;
 use crate::messages::Heartbeat;
 use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
-use crate::model::control_traffic::ControlTraffic;
-use crate::model::result::{RunResult, SeriesBin, ServerResult};
-use crate::node::health::checks::CHECK_BYTES;
+use crate::metrics::control_traffic::{CHECK_BYTES, ControlTraffic};
+use crate::metrics::custom::CUSTOM_METRICS;
+use crate::metrics::run_result::{RunResult, SeriesBin, ServerResult};
 use crate::util::statistics::Direction;
 use crate::util::time::{MILLISECOND, Nanos};
 
@@ -136,15 +135,16 @@ pub fn declared_metrics() -> impl Iterator<Item = &'static Metric> {
 
 /// Returns the definition of each metric of the registered extensions.
 fn define_custom_metrics() -> impl Iterator<Item = Metric> {
-    CustomExtension::registered().iter().flat_map(|extension| {
-        extension.metrics.iter().map(|metric| Metric {
+    let extensions = CUSTOM_METRICS.get().into_iter().flatten();
+    extensions.flat_map(|(extension, metrics)| {
+        metrics.iter().map(|metric| Metric {
             id: MetricId::Custom(metric.name),
             scope: None,
             name: metric.name,
             unit: metric.unit,
             meaning: metric.description,
             better: metric.better,
-            feature: Some(Feature::Extension(extension.table.name)),
+            feature: Some(Feature::Extension(extension)),
             is_integer: false,
             get: |_, _| None,
         })

@@ -2,7 +2,7 @@
 
 use super::mean_ms;
 use crate::config::Scenario;
-use crate::model::result::{RunResult, utilization};
+use crate::metrics::run_result::{RunResult, utilization};
 
 /// The metrics of one zone in one run.
 #[derive(Clone, Debug, Default)]

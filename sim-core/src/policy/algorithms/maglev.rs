@@ -1,4 +1,4 @@
-//! Consistent hashing with a Maglev lookup table ([`crate::model::hashing::maglev`]).
+//! Consistent hashing with a Maglev lookup table ([`crate::policy::hashing::maglev`]).
 //!
 //! The hash of the request's key selects a table entry. If that server is not eligible, the hash is
 //! hashed again.
@@ -7,10 +7,10 @@
 //!
 //! `lbsim list policies maglev` cites the source and lists the deviations from it.
 
-use crate::model::hashing::Maglev;
-use crate::model::hashing::maglev::{is_prime, next_prime};
 use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
+use crate::policy::hashing::Maglev;
+use crate::policy::hashing::maglev::{is_prime, next_prime};
 use crate::policy::prelude::*;
 
 /// Envoy's limit on the table size.

@@ -24,9 +24,9 @@
 //!
 //! `lbsim list policies prequal` cites the source and lists the deviations from it.
 
+use crate::policy::common::sorted_window::SortedWindow;
 use crate::policy::prelude::*;
 use crate::util::rng::split;
-use crate::util::sorted_window::SortedWindow;
 
 /// Number of recent probe responses from which the hot quantile is computed.
 const RIF_WINDOW: usize = 128;

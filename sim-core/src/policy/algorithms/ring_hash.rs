@@ -1,13 +1,13 @@
-//! Consistent hashing on a ring ([`crate::model::hashing::ring`]): selects the first eligible
+//! Consistent hashing on a ring ([`crate::policy::hashing::ring`]): selects the first eligible
 //! server at or after the hash of the request's key.
 //!
 //! Cost: O(log ring size) while most servers are eligible.
 //!
 //! `lbsim list policies ring_hash` cites the source and lists the deviations from it.
 
-use crate::model::hashing::Ring;
 use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
+use crate::policy::hashing::Ring;
 use crate::policy::prelude::*;
 
 /// Envoy's limit on the ring size.

@@ -95,8 +95,8 @@ impl<T: fmt::Debug> fmt::Debug for FleetTable<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::params::RunParams;
     use crate::messages::Heartbeat;
+    use crate::params::RunParams;
     use crate::policy::registry::RandomConfig;
     use crate::policy::tests::candidates;
     use crate::policy::view::View;

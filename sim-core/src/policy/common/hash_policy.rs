@@ -2,14 +2,14 @@
 //! and take the first eligible server.
 //!
 //! The table covers the load balancer's fleet. An ineligible server is skipped, so only its keys move.
-//! Optionally, the load on each server is bounded ([`crate::model::hashing::bound`]).
+//! Optionally, the load on each server is bounded ([`crate::policy::hashing::bound`]).
 //!
 //! Cost: one table lookup while most servers are eligible.
 
 use super::fleet_table::FleetTable;
 use super::ranking::ChangeTracker;
-use crate::model::hashing::bound::{LoadBound, Overflow};
-use crate::model::hashing::{HashTable, Hasher};
+use crate::policy::hashing::bound::{LoadBound, Overflow};
+use crate::policy::hashing::{HashTable, Hasher};
 use crate::policy::prelude::*;
 
 settings! {

@@ -4,11 +4,11 @@
 //! in O(log servers) each. All servers are re-evaluated if a heartbeat may have timed out, or if
 //! the list of servers has changed.
 
+use crate::policy::common::bucket_queue::BucketQueue;
+use crate::policy::common::min_set::MinSet;
+use crate::policy::common::tournament_tree::TournamentTree;
 use crate::policy::prelude::*;
 use crate::policy::view::ScanValidity;
-use crate::util::bucket_queue::BucketQueue;
-use crate::util::min_set::MinSet;
-use crate::util::tournament_tree::TournamentTree;
 
 /// Debug builds verify about one update in this many against a full scan.
 const VERIFY_ONE_IN: Nanos = 64;

@@ -16,10 +16,10 @@
 //!
 //! Cost: O(log servers). Source: Envoy `ROUND_ROBIN` (`EdfLoadBalancerBase`, `EdfScheduler`).
 
+use crate::policy::common::tournament_tree::TournamentTree;
 use crate::policy::common::weights::{Weights, WeightsConfig};
 use crate::policy::prelude::*;
 use crate::util::rng::mix;
-use crate::util::tournament_tree::TournamentTree;
 
 /// Envoy's limit on the number of selections that a random start skips.
 const MAX_SKIPPED_SELECTIONS: u32 = 429_496_729;

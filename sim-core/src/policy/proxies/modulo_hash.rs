@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use crate::model::hashing::Hasher;
+use crate::policy::hashing::Hasher;
 use crate::policy::prelude::*;
 
 /// The number of positions per unit of weight. It lets fractional weights get their exact share.

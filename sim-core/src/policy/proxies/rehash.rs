@@ -15,9 +15,9 @@
 use std::fmt::Debug;
 
 use super::nginx::{MAX_TRIES, NginxConfig, Peers};
-use crate::model::hashing::maglev::next_prime;
-use crate::model::hashing::{HashTable, Hasher};
 use crate::policy::common::fleet_table::FleetTable;
+use crate::policy::hashing::maglev::next_prime;
+use crate::policy::hashing::{HashTable, Hasher};
 use crate::policy::prelude::*;
 use crate::policy::registry::{MaglevConfig, RingHashConfig};
 

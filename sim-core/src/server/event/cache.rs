@@ -1,9 +1,9 @@
 //! A server's cache: the cost of misses, and updates when a request completes.
 
 use super::{Context, EventServer, Job};
-use crate::config::params::server_behavior::CacheParams;
 use crate::messages::work::Work;
 use crate::model::key_cache::CacheLimits;
+use crate::params::server_behavior::CacheParams;
 use crate::util::ids::ServerId;
 use crate::util::rng::mix;
 use crate::util::time::{Nanos, round_to_u64};

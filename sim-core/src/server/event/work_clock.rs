@@ -12,9 +12,9 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::config::params::RunParams;
-use crate::config::params::server_behavior::{BehaviorParams, FULL_SPEED};
 use crate::model::distribution::ServiceSampler;
+use crate::params::RunParams;
+use crate::params::server_behavior::{BehaviorParams, FULL_SPEED};
 use crate::server::window_overlap_ns;
 use crate::util::ids::ServerId;
 use crate::util::rng::{Purpose, Rng, SimRng};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sim_core::model::result::{RunResult, SeriesBin};
+use sim_core::metrics::run_result::{RunResult, SeriesBin};
 use sim_core::util::time::SECOND;
 
 use super::*;

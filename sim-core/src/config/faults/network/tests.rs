@@ -3,8 +3,9 @@
 use super::Channel::{Gossip, HealthChecks, Heartbeats, Requests};
 use super::*;
 use crate::config::FaultKind;
+use crate::params::RunParams;
 use crate::tests::base_scenario_with;
-use crate::util::time::SECOND;
+use crate::util::time::{MILLISECOND, SECOND};
 
 /// Returns a scenario with four load balancers, in which each of `faults` lasts from 1 s to 101 s.
 fn scenario_with(faults: &[&str], keys: &str) -> Scenario {

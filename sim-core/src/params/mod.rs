@@ -2,8 +2,9 @@
 
 pub(crate) mod arrival_bins;
 pub(crate) mod engine_choice;
+mod network;
 pub(crate) mod server_behavior;
-pub(crate) mod work;
+mod work;
 pub(crate) mod zones;
 
 use std::ops::Range;
@@ -11,10 +12,11 @@ use std::ops::Range;
 use bevy_ecs::prelude::Resource;
 
 use self::engine_choice::RequestLoop;
-use super::balancer::membership_rules::MembershipTiming;
-use super::faults::events::Event;
-use super::faults::fault_schedule::FaultSchedule;
-use super::{
+use crate::config::balancer::membership_rules::MembershipTiming;
+use crate::config::faults::events::Event;
+use crate::config::faults::fault_schedule::FaultSchedule;
+use crate::config::traffic::requests::KindParams;
+use crate::config::{
     Design, Fanout, GossipConfig, HealthConfig, HeartbeatConfig, ReportHandling, Scenario,
     Slowdown, StickyConfig, SubsetConfig, WorkloadConfig,
 };
@@ -22,11 +24,11 @@ use crate::messages::work::{Work, WorkFormat};
 use crate::model::arrivals::RateStep;
 use crate::model::arrivals::TraceRecord;
 use crate::model::distribution::{DelaySampler, ServiceSampler};
-use crate::model::hashing::Hasher;
 use crate::model::key_popularity::KeySampler;
 use crate::model::traffic_split::TrafficSplit;
 use crate::policy::common::fleet_table::SharedTables;
 use crate::policy::context::PolicyContext;
+use crate::policy::hashing::Hasher;
 use crate::policy::view::subset::ServerSubset;
 use crate::policy::{Requirements, SelectionCost};
 use crate::util::ids::{NodeId, ServerId};
@@ -38,7 +40,6 @@ use crate::util::time_grid::TimeGrid;
 
 use arrival_bins::ArrivalBins;
 use server_behavior::BehaviorParams;
-use work::KindParams;
 
 /// The constant parameters of one run: one replication of one policy.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
@@ -332,7 +333,7 @@ impl RunParams {
             has_request_keys: scenario.workload.has_request_keys(),
             keys: scenario.workload.keys.map(|keys| keys.sampler()),
             work_format: work::format(scenario),
-            kinds: work::kinds(scenario),
+            kinds: scenario.kind_params(),
             membership: scenario
                 .membership
                 .as_ref()

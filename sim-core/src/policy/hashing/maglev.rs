@@ -108,7 +108,7 @@ pub(crate) fn next_prime(number: u32) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::hashing::maglev::*;
+    use crate::policy::hashing::maglev::*;
 
     fn counts(table: &Maglev, servers: usize) -> Vec<u32> {
         let mut counts = vec![0; servers];

@@ -9,8 +9,9 @@ use super::incident::{Downtime, are_errors_censored};
 use super::run_length::{BatchMeans, count_service_times};
 use super::stability::QueueGrowth;
 use crate::config::Scenario;
+use crate::metrics::run_result::{KindResult, RunResult};
+use crate::model::failure::RequestOutcome;
 use crate::model::incident::IncidentResult;
-use crate::model::result::{KindResult, RequestOutcome, RunResult};
 use crate::util::packed_histogram::PackedHistogram;
 use crate::util::statistics::pooled::PooledRuns;
 use crate::util::statistics::{

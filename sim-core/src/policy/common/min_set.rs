@@ -3,8 +3,8 @@
 //! It suits keys with few distinct values, such as connection counts. An update takes O(log
 //! distinct keys) time, or O(distinct keys) if it adds or removes a key. A draw takes O(items / 512).
 
-use super::rng::{SimRng, uniform_below};
 use super::tournament_tree::to_ordered_bits;
+use crate::util::rng::{SimRng, uniform_below};
 
 /// Items grouped by key, with a bit set for each key.
 #[derive(Clone, Debug)]

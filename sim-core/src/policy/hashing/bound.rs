@@ -164,7 +164,7 @@ impl LoadBound {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::hashing::bound::*;
+    use crate::policy::hashing::bound::*;
 
     /// Sends `requests` requests with one key, and returns how many each server received.
     fn fill(factor: u32, overflow: Overflow, weights: &[f64], requests: u32, key: u64) -> Vec<u32> {

@@ -2,10 +2,9 @@
 //! whether it is idempotent, and the work of each of its attempts.
 
 use super::RunParams;
-use crate::config::traffic::requests::ALL_PPM;
+use crate::config::traffic::requests::{ALL_PPM, draw_kind};
 use crate::config::{BadResponse, Scenario};
 use crate::messages::work::{Work, WorkFormat};
-use crate::model::distribution::ServiceSampler;
 use crate::model::origin::Origin;
 use crate::util::ids::ServerId;
 use crate::util::rng::mix;
@@ -23,48 +22,6 @@ pub(super) fn format(scenario: &Scenario) -> WorkFormat {
     } else {
         WorkFormat::Random
     }
-}
-
-/// The run parameters of one request kind. In a list of them, the default kind comes last.
-#[derive(Clone, Debug)]
-pub(crate) struct KindParams {
-    /// Cumulative share of this kind and all earlier ones, in parts per million.
-    shares_ppm: u32,
-    /// Cumulative number of closed-loop clients of this kind and all earlier ones.
-    pub(crate) clients_end: u32,
-    /// Think time of this kind's closed-loop clients, if it has any.
-    pub(crate) think: Option<ServiceSampler>,
-    /// Service time of this kind. If `None`, the server's own distribution applies.
-    pub(crate) service: Option<ServiceSampler>,
-}
-
-/// Returns the run parameters of each request kind, followed by those of the default kind.
-pub(crate) fn kinds(scenario: &Scenario) -> Vec<KindParams> {
-    let (mut shares_ppm, mut clients_end) = (0, 0_u32);
-    let kinds = scenario
-        .closed_loops()
-        .enumerate()
-        .map(|(index, closed_loop)| {
-            let kind = scenario.requests.get(index);
-            shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
-            clients_end = clients_end
-                .saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
-            let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
-            let service = kind.map(|kind| kind.service_time.sampler());
-            KindParams {
-                shares_ppm,
-                clients_end,
-                think,
-                service,
-            }
-        });
-    kinds.collect()
-}
-
-/// Picks a kind according to the shares, using a request's work as the random number.
-pub(crate) fn draw_kind(kinds: &[KindParams], work: Work) -> usize {
-    let drawn = (mix(work.to_bits().rotate_left(32)) % u64::from(ALL_PPM)) as u32;
-    kinds.partition_point(|kind| kind.shares_ppm <= drawn)
 }
 
 /// Mixed into a request's work, so that its idempotency is independent of its other

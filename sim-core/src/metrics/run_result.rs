@@ -9,43 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::control_traffic::ControlTraffic;
 use super::events::{EventResult, PeriodResult};
-use super::failure::FailureKind;
-use super::incident::IncidentResult;
 use super::node_frame::ClusterFrame;
+use crate::model::failure::{FailureKind, RequestOutcome};
+use crate::model::incident::IncidentResult;
 use crate::util::histogram::LatencyHistogram;
 use crate::util::packed_histogram::PackedHistogram;
 use crate::util::time::Nanos;
-
-/// How a request ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum RequestOutcome {
-    /// The client received a successful response.
-    Ok,
-    /// The load balancer found no eligible server.
-    Rejected,
-    /// The last attempt was rejected by a full server.
-    Full,
-    /// The last attempt was refused because the server was down.
-    Refused,
-    /// The request or its last attempt timed out.
-    TimedOut,
-    /// The last attempt returned an application error or a gateway error.
-    Failed,
-    /// The request was lost in the crash of a server or load balancer, or found no load balancer.
-    Lost,
-    /// The request was still in flight when the run ended.
-    InFlight,
-}
-
-impl RequestOutcome {
-    /// Returns whether requests with this outcome count toward latency statistics. For them, the
-    /// time from arrival to end is the client's wait for a response, or a lower bound on it. Other
-    /// outcomes are failures, which are often fast and would flatter the latency.
-    pub const fn has_latency(self) -> bool {
-        matches!(self, Self::Ok | Self::TimedOut | Self::InFlight)
-    }
-}
 
 /// A request as it would appear in its load balancer's access log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -156,7 +125,7 @@ impl Counts {
 /// # Example
 ///
 /// ```
-/// use sim_core::model::result::RequestOutcome;
+/// use sim_core::model::failure::RequestOutcome;
 ///
 /// let scenario = r#"
 ///     name = "example"

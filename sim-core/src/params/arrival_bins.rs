@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::config::{Incident, Scenario};
+use crate::model::failure::RequestOutcome;
 use crate::model::incident::SloLimit;
-use crate::model::result::RequestOutcome;
 use crate::util::ids::ServerId;
 use crate::util::time::{MILLISECOND, Nanos};
 

@@ -50,7 +50,7 @@ impl Hasher {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::hashing::*;
+    use crate::policy::hashing::*;
 
     /// Asserts that when a server fails, only its keys move, and about evenly to all others.
     fn only_its_keys_move(table: &impl HashTable, hasher: Hasher) {

@@ -2,6 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The bytes of one health check. Each direction carries 40 bytes of TCP/IP headers and one line of
+/// text.
+pub(super) const CHECK_BYTES: u64 = 160;
+
 /// The control messages of one or all load balancers in some period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlTraffic {

@@ -57,7 +57,7 @@ impl HashTable for Ring {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::hashing::ring::*;
+    use crate::policy::hashing::ring::*;
 
     /// The reference lookup: scans all points for the nearest one at or after `hash`, skipping the
     /// `excluded` servers.
