@@ -1,8 +1,10 @@
 //! The two kinds of entities and their components.
 //!
-//! A *server range* holds servers with consecutive IDs, and a *node* is one load balancer. Servers and
-//! requests are not entities. They are rows in dense arrays inside these components, because
+//! A *server range* holds servers with consecutive IDs, and a *node* is one load balancer. Servers
+//! and requests are not entities. They are rows in dense arrays inside the components, because
 //! spawning an entity costs more than simulating a request.
+//!
+//! The table lists the public components.
 //!
 //! | Entity | Component | What a system of your own can do with it |
 //! |---|---|---|
@@ -15,8 +17,8 @@
 //! | server range | [`Heartbeats`], [`Responses`] | Filter a query. Their contents are private. |
 //!
 //! All entities are spawned before the first tick, and Bevy stores each kind in one table, in spawn
-//! order. The row of a node in that table is its ID. A component that only some nodes have would
-//! split the table, so it needs `#[component(storage = "SparseSet")]`.
+//! order. The row of a node in that table is the node's ID. Adding a component to only some nodes
+//! would split the table, so such a component needs `#[component(storage = "SparseSet")]`.
 //!
 //! [`Fleet::node`]: super::fleet::Fleet::node
 //! [`Fleet::server`]: super::fleet::Fleet::server
@@ -40,7 +42,7 @@ pub use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, SimRng};
 use crate::util::time::Nanos;
 
-/// The components of a server range. A single-threaded run has only one.
+/// The components of a server range. A single-threaded run puts all servers in one range.
 #[derive(Bundle)]
 pub(crate) struct ServerRangeBundle {
     /// The queue, requests in service and latency average of each server.
@@ -54,7 +56,7 @@ pub(crate) struct ServerRangeBundle {
 /// The components of a load balancer node.
 #[derive(Bundle)]
 pub(crate) struct NodeBundle {
-    /// The node's ID, for added systems. The engine uses the row.
+    /// The node's ID, for use by added systems. The engine identifies a node by its table row.
     pub(crate) id: NodeId,
     /// The last known state of each server. It is as stale as the heartbeats that built it.
     pub(crate) view: View,
@@ -86,7 +88,7 @@ pub(crate) struct NodeBundle {
 /// When a node next has work to do, unless a message reaches it earlier.
 ///
 /// Systems skip a node until then, so idle nodes cost almost nothing. The default value means
-/// "now": a system that gives a node new work resets this component.
+/// "now", so a system that gives a node new work resets this component to its default.
 #[derive(Component, Clone, Copy, Debug, Default)]
 pub(crate) struct NextWakeup {
     /// The time of the node's next arrival or timer.
@@ -95,8 +97,8 @@ pub(crate) struct NextWakeup {
     pub(crate) health_quantum: u64,
 }
 
-/// The random streams of a node. Each purpose has its own, so that a draw for one purpose never
-/// changes the numbers of another.
+/// The random streams of a node. Each purpose uses a separate stream, so that a draw for one
+/// purpose never changes the numbers drawn for another.
 #[derive(Component, Debug)]
 pub(crate) struct NodeStreams {
     /// Random choices of the policy.

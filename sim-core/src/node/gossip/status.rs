@@ -1,22 +1,24 @@
 //! Failure detection by monitors, for `gossip.payload = "status"`.
 //!
-//! Every node has a table with the status of all servers, which gossip keeps equal. Only the
-//! [monitors](crate::node::monitors) of a server write its entry, by three rules:
+//! Every node keeps a table with the status of all servers, and gossip keeps these tables in sync.
+//! Only the [monitors](crate::node::monitors) of a server, which are the nodes that receive its
+//! heartbeats, write the server's entry. They follow three rules:
 //!
-//! 1. **Publish differences.** A monitor writes its report if it is newer than the entry and
-//!    disagrees with it. This announces a join, a drain, a recovery or a new capacity, and it
-//!    refutes a false report that the server is down.
+//! 1. **Publish differences.** A monitor writes its report to the table if the report is newer than
+//!    the entry and disagrees with it. In this way, the monitor announces a join, a drain, a
+//!    recovery or a new capacity, or refutes a false report that the server is down.
 //! 2. **Ask first.** After the failure timeout, a monitor asks the other monitors for a newer
-//!    heartbeat. It reports the server as down in the next round, unless one arrives. A monitor
-//!    that is cut off from the servers therefore reports nothing, and a single live monitor is
-//!    enough to detect a crash.
+//!    heartbeat. Unless a newer heartbeat arrives, the monitor reports the server as down in the
+//!    next round. A monitor that is cut off from the servers therefore reports nothing, and a
+//!    single live monitor is enough to detect a crash.
 //! 3. **Distrust total silence.** A node that receives nothing at all may be isolated, and would
-//!    spread false reports on its return. A round without any message therefore does not count, and
-//!    after a whole timeout without one, every server gets a new timeout. The node itself stops
-//!    using its silent servers, because they are either down or out of its reach.
+//!    spread false reports when it reconnects. A round in which no message arrived therefore does
+//!    not count, and if the silence lasts for a whole timeout, the next message restarts every
+//!    server's timeout. However, the node itself stops using its silent servers, because they are
+//!    either down or out of its reach.
 //!
-//! The module performs no I/O. Times are in quanta on the node's clock, and versions come from the
-//! server's clock. The two are never compared.
+//! This module performs no I/O. Times are in quanta on the node's clock, whereas versions come from
+//! the server's clock, so a time is never compared with a version.
 
 use std::collections::BTreeMap;
 
@@ -24,14 +26,16 @@ use super::table::{Entry, Table};
 use crate::messages::status_report::StatusReport;
 
 impl Entry for StatusReport {
-    /// Server ID (4), version (4), capacity (2), lifecycle (1) and whether the server is down (1).
+    /// The size of a report in bytes: server ID (4), version (4), capacity (2), lifecycle (1) and
+    /// whether the server is down (1).
     const BYTES: u64 = 12;
 
     fn server(&self) -> u32 {
         self.server
     }
 
-    /// A report that a server is down outranks the heartbeat that it names, but no later one.
+    /// Ranks reports by version first. A report that a server is down outranks the heartbeat with
+    /// the same version, but not a later heartbeat.
     fn rank(&self) -> u64 {
         u64::from(self.version) << 32
             | u64::from(self.is_down) << 24
@@ -47,26 +51,29 @@ pub(crate) struct StatusMonitor {
     pub(super) table: Table<StatusReport>,
     /// The servers that the node monitors, by ID.
     watches: BTreeMap<u32, Watch>,
-    /// The failure timeout.
+    /// The failure timeout, in quanta.
     pub(super) timeout: u64,
     /// Whether the node has received any message since its last round.
     is_connected: bool,
     /// The quantum in which the node last received any message.
     last_contact: u64,
-    /// The servers whose entry has changed since [`Self::take_changes`].
+    /// The servers whose entry has changed since the last call to [`Self::take_changes`].
     changed: Vec<u32>,
 }
 
 /// What a monitor knows about one of its servers.
 #[derive(Clone, Copy, Debug)]
 struct Watch {
-    /// The monitor's report. Its version advances with each heartbeat, unlike that in the table.
+    /// The monitor's own report on the server. Its version advances with each heartbeat, unlike the
+    /// version in the table.
     report: StatusReport,
-    /// The quantum from which the timeout runs, usually that in which this version arrived.
+    /// The quantum from which the timeout runs. This is usually when the report's current version
+    /// arrived.
     since: u64,
     /// Whether the monitor has asked the other monitors since the timeout.
     has_asked: bool,
-    /// Whether the server timed out in total silence. Only this node then treats it as down.
+    /// Whether the server timed out while this node was receiving no messages at all. If so, the
+    /// node treats the server as down, but does not tell the other nodes.
     is_unheard: bool,
 }
 
@@ -99,7 +106,8 @@ impl StatusMonitor {
         self.publish(report.server);
     }
 
-    /// Merges a report from gossip, and refutes it if this node knows better.
+    /// Merges a report from gossip, and refutes it if this node's own report is newer and
+    /// disagrees.
     pub(super) fn merge(&mut self, report: &StatusReport) {
         if self.table.merge(report) {
             self.changed.push(report.server);
@@ -107,8 +115,8 @@ impl StatusMonitor {
         }
     }
 
-    /// Returns the heartbeats that this node has and another monitor lacks, according to its
-    /// `overdue` reports.
+    /// Returns the heartbeats known to this node that are newer than another monitor's `overdue`
+    /// reports.
     pub(super) fn newer_than(&self, overdue: &[StatusReport]) -> Vec<StatusReport> {
         let newer = |overdue: &StatusReport| {
             let report = self.watches.get(&overdue.server)?.report;
@@ -117,8 +125,10 @@ impl StatusMonitor {
         overdue.iter().filter_map(newer).collect()
     }
 
-    /// Runs one round for the sorted `servers` that the node monitors. Returns the reports of the
-    /// servers that have been silent for the timeout, about which it must now ask.
+    /// Runs one round of failure detection for the sorted `servers` that the node monitors.
+    ///
+    /// Returns the reports of the servers that have been silent for the whole timeout. The node
+    /// must now ask the other monitors about these servers.
     pub(super) fn check(&mut self, servers: &[u32], quantum: u64) -> Vec<StatusReport> {
         let is_connected = std::mem::take(&mut self.is_connected);
         let timeout = self.timeout;
@@ -155,7 +165,7 @@ impl StatusMonitor {
         overdue
     }
 
-    /// Removes and returns the status, for this node, of each server whose status has changed.
+    /// Empties the list of changed servers, and returns the status of each as this node sees it.
     pub(super) fn take_changes(&mut self) -> impl Iterator<Item = StatusReport> {
         let Self {
             table,
@@ -170,7 +180,8 @@ impl StatusMonitor {
         })
     }
 
-    /// Returns the watch of a server, after restarting it if `report` is newer.
+    /// Returns the watch of the server that `report` describes. The watch restarts first if
+    /// `report` is newer than the report that it holds.
     fn watch(&mut self, report: StatusReport, quantum: u64) -> &mut Watch {
         let restarted = Watch {
             report,

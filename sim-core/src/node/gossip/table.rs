@@ -1,8 +1,12 @@
 //! A table with one entry per server, and the exchange by which two nodes reconcile their copies.
 //!
-//! A merge keeps the entry with the higher rank, so it is commutative, associative and idempotent.
-//! Lost, late and duplicated messages are harmless, and a node keeps no state about its peers. All
-//! copies converge if every pair of nodes keeps meeting.
+//! A merge keeps the entry with the higher rank, so merging is commutative, associative and
+//! idempotent. As a result, lost, late and duplicated messages are harmless, and a node keeps no
+//! state about its peers. All copies converge as long as every pair of nodes keeps exchanging
+//! entries.
+//!
+//! An exchange consists of these messages, with the initiator on the left and its peer on the
+//! right:
 //!
 //! ```text
 //! Sketch  ->
@@ -14,10 +18,12 @@
 //! The sketch is a rateless invertible Bloom lookup table (Yang, Gilad and Alizadeh, "Practical
 //! Rateless Set Reconciliation", 2024). Its first symbol is a checksum of the table. If the
 //! checksums differ, the initiator streams further symbols until the peer has decoded the
-//! difference. The cost of an exchange therefore follows the difference, not the size of the table.
+//! difference. The cost of an exchange therefore depends on the size of the difference, not on the
+//! size of the table.
 //!
-//! The coding is not simulated. The peer compares the two tables, and counts the bytes of the
-//! published number of symbols. Streaming them takes no time, and only the first can be lost.
+//! The encoding itself is not simulated. Instead, the peer compares the two tables directly, and
+//! counts the bytes of as many symbols as the paper says are needed. Streaming the symbols takes no
+//! simulated time, and only the first symbol can be lost.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -31,8 +37,8 @@ pub(super) const HEADER_BYTES: u64 = 8;
 const ID_BYTES: u64 = 4;
 /// The size of one symbol of a sketch: server ID (4), version (4), checksum (4) and count (1).
 const SYMBOL_BYTES: u64 = 13;
-/// The mean number of symbols per entry that only one table has. This is the paper's maximum. The
-/// number falls to 1.35 for large differences.
+/// The mean number of symbols needed to decode an entry that is in only one of two tables. This is
+/// the highest value in Yang et al. (2024), where it falls to 1.35 for large differences.
 const SYMBOLS_PER_DIFFERENCE: f64 = 1.72;
 /// The number of servers that share a checksum, so that a comparison can skip them together. It
 /// affects only the speed of the simulation.
@@ -116,9 +122,10 @@ pub(crate) struct Reply<E> {
 struct Difference<E> {
     /// The entries that the peer lacks.
     newer: Vec<E>,
-    /// The servers for which the peer has a higher rank.
+    /// The servers for which the peer holds a higher-ranked entry.
     older: Vec<u32>,
-    /// The number of entries that only one of the tables has. A replaced entry counts twice.
+    /// The number of entries that are in only one of the tables. If the tables hold different
+    /// entries for a server, both entries count.
     size: u64,
 }
 
@@ -136,7 +143,7 @@ impl<E: Entry> Table<E> {
         self.0.entries[server as usize]
     }
 
-    /// Stores `entry` if it outranks the server's current entry. Returns whether it did.
+    /// Stores `entry` if it outranks the server's current entry. Returns whether it was stored.
     pub(crate) fn merge(&mut self, entry: &E) -> bool {
         let known = self.get(entry.server());
         if known.is_some_and(|known| known.rank() >= entry.rank()) {
