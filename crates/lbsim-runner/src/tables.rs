@@ -24,7 +24,7 @@ use sim_core::metrics::columns::tables::{
     POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
 };
 use sim_core::metrics::columns::{
-    DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PERIOD_COLUMNS, PartColumn,
+    DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PERIOD_COLUMNS, PartColumn, Percentile,
     SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
 };
 use sim_core::metrics::run_metrics::{MetricIndex, latency_quantiles};
@@ -251,9 +251,10 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 .map_or_else(String::new, |verdict| verdict.to_string()),
             point.too_short(),
         );
-        let censor = Censor::new(point);
+        let mut censor = Censor::new(point);
         for run in &point.runs {
             let values = run.outcome.as_ref().ok();
+            censor.select_run(values);
             let mut cells = start.clone();
             cells.extend([
                 run.replication.to_string(),
@@ -290,8 +291,8 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
         let estimates = latency_quantiles(&point.run_metrics().collect::<Vec<_>>(), QUANTILES);
         let censor = Censor::new(point);
         for (quantile, mut estimate) in QUANTILES.iter().zip(estimates) {
-            // All percentiles of the latency are censored by the same rule.
-            estimate.is_lower_bound = censor.read(MetricId::LatencyMsP99, estimate).is_censored();
+            let metric = MetricId::LatencyMsAt(Percentile::from_quantile(*quantile));
+            estimate.is_lower_bound = censor.read(metric, estimate).is_censored();
             let mut cells = vec![point.policy.clone(), quantile.to_string()];
             cells.extend(estimate_cells(Some(estimate), false));
             cells.push(estimate.is_lower_bound.to_string());
