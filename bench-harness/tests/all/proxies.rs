@@ -146,5 +146,10 @@ fn error_rates_match_real_proxies() {
         "{} of {} runs agree ({} of the {} with errors)",
         counts.agreeing, counts.runs, counts.agreeing_with_errors, counts.with_errors
     );
-    assert_quoted(&claim, &[PAGE, "README.md"]);
+    assert_quoted(&claim, &[PAGE]);
+    let claim = format!(
+        "agrees in {} of {} runs",
+        counts.agreeing_with_errors, counts.with_errors
+    );
+    assert_quoted(&claim, &["README.md"]);
 }

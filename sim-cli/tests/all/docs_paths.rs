@@ -56,7 +56,7 @@ const EXTERNAL: &[&str] = &[
 
 /// Documents of which only the links are checked. The changelog names files that earlier versions
 /// had, and the policy reference cites the source files of other projects.
-const LINKS_ONLY: [&str; 2] = ["CHANGELOG.md", "docs/reference/policies.md"];
+const LINKS_ONLY: [&str; 1] = ["docs/reference/policies.md"];
 
 /// Returns the targets of the links and images in a document, without URLs and fragments.
 fn link_targets(text: &str) -> impl Iterator<Item = &str> {
