@@ -236,8 +236,8 @@ fn format_table(comparisons: &[Comparison]) -> Vec<String> {
 fn format_summary(comparisons: &[Comparison]) -> String {
     let largest = |ratio: fn(&Comparison) -> f64| comparisons.iter().map(ratio).fold(0.0, f64::max);
     format!(
-        "In lbsim, an update takes up to {} longer to reach all, and detection up to {} longer at 50% loss. \
-         chitchat sends up to {:.1} times as many bytes.",
+        "In lbsim, an update takes up to {} longer to reach all members, and detection takes up \
+         to {} longer at 50% loss. chitchat sends up to {:.1} times as many bytes.",
         percentage(largest(|row| row.median_ms.ratio()) - 1.0),
         percentage(largest(|row| row.detection_ms.ratio()) - 1.0),
         largest(|row| row.bytes_per_s.ratio().recip()),
