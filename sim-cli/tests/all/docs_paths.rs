@@ -54,8 +54,8 @@ const EXTERNAL: &[&str] = &[
     "log-format.md",
 ];
 
-/// Documents of which only the links are checked. The changelog names files that earlier versions
-/// had, and the policy reference cites the source files of other projects.
+/// Documents of which only the links are checked. The policy reference cites the source files of other
+/// projects.
 const LINKS_ONLY: [&str; 1] = ["docs/reference/policies.md"];
 
 /// Returns the targets of the links and images in a document, without URLs and fragments.
