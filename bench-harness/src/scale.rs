@@ -81,11 +81,7 @@ fn full_grid() -> [Defaults; 5] {
         part(Workload::Uniform, &[1_000], &[1, 10, 100, 1_000]),
         part(Workload::Gossip, &[10, 100, 1_000, 10_000], &[10]),
         part(Workload::Gossip, &[1_000], &[10, 100, 1_000]),
-        Defaults {
-            // In the herds of `lowest_latency`, most requests would time out.
-            policies: &["two_choices", "adaptive"],
-            ..part(Workload::Realistic, &[1_000], &[10])
-        },
+        part(Workload::Realistic, &[1_000], &[10]),
     ]
 }
 
