@@ -1,10 +1,10 @@
 //! Decides which shortcuts of the engine a scenario rules out.
 //!
-//! The fast path, the simple server model and waiting heartbeats save time and memory, but each
+//! Unstored requests, the simple server model and waiting heartbeats save time and memory, but each
 //! supports only some features. Where a shortcut applies, it gives the same results as the general
 //! implementation. A new feature that a shortcut would ignore must be listed here.
 
-use super::{Fanout, FaultKind, OnNoServer, Scenario, ServerBehavior};
+use super::{AttemptConfig, Fanout, FaultKind, Scenario, ServerBehavior};
 use crate::model::distribution::DelayDistribution;
 
 impl Scenario {
@@ -36,32 +36,15 @@ impl Scenario {
         are_regular && !can_be_disturbed && !each_matters
     }
 
-    /// Returns whether load balancers use a feature that needs the general loop.
-    ///
-    /// On the fast path, every request ends with its first response, and load balancers use only
-    /// the outcome of that response.
-    pub fn needs_general_loop(&self) -> bool {
-        let Self {
-            workload, health, ..
-        } = self;
-        workload.attempts.retries.max > 0
-            || workload.attempts.deadline_ns().is_some()
-            || workload.has_advanced_clients()
-            || workload.attempts.connections.is_some()
-            || workload.has_keys()
-            || self.subset.is_some()
-            || self.can_change_fleet()
-            || health.health_checks.is_some()
-            || health.outlier_detection.is_some()
-            || health.discovery.slow_start.is_some()
-            || self.reports.trust.is_some()
-            || health.max_in_flight().is_some()
-            || self.nodes_compute_service_time()
-            || matches!(health.on_no_server, OnNoServer::Queue { .. })
-            || self.has_load_signals()
-            || self.has_faults(FaultKind::sends_requests)
-            || self.has_faults(FaultKind::targets_nodes)
-            || self.has_silent_links()
+    /// Returns whether load balancers store every request while it is at a server. Otherwise, a
+    /// request ends with its only response, from which they learn nothing about it but its arrival time.
+    pub fn stores_requests(&self) -> bool {
+        let manages_attempts = self.workload.attempts != AttemptConfig::default();
+        let can_miss_response =
+            self.has_faults(FaultKind::targets_nodes) || self.has_silent_links();
+        let needs_sender = self.workload.closed_loop.is_some() || self.tracks_clients();
+        let needs_kind = !self.requests.is_empty() || self.has_faults(FaultKind::sends_requests);
+        manages_attempts || can_miss_response || needs_sender || needs_kind
     }
 
     /// Returns whether servers send load signals, alone or attached to responses.

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use bevy_ecs::prelude::Resource;
 
-use self::engine_choice::RequestLoop;
+use self::engine_choice::Driver;
 use crate::config::balancer::membership_rules::MembershipTiming;
 use crate::config::faults::events::Event;
 use crate::config::faults::fault_schedule::FaultSchedule;
@@ -126,8 +126,10 @@ pub struct RunParams {
     pub(crate) tracks_clients: bool,
     /// See [`Scenario::has_silent_links`].
     pub(crate) has_silent_links: bool,
-    /// See [`engine_choice::choose_request_loop`].
-    pub(crate) request_loop: RequestLoop,
+    /// See [`Scenario::stores_requests`].
+    pub(crate) stores_requests: bool,
+    /// See [`engine_choice::fits_event_loop`].
+    pub(crate) driver: Driver,
     /// See [`engine_choice::settling_quanta`].
     pub(crate) settling_quanta: Option<u64>,
     /// If frames include messages, one in this many attempts is sampled.
@@ -357,7 +359,8 @@ impl RunParams {
             tracks_clients: scenario.tracks_clients(),
             has_silent_links: scenario.has_silent_links(),
             attempts_per_message: None,
-            request_loop: RequestLoop::default(),
+            stores_requests: scenario.stores_requests(),
+            driver: Driver::default(),
             settling_quanta: None,
             all_servers_need_event_model: scenario.all_servers_need_event_model(),
             first_spare: scenario.scheduled_count(),

@@ -119,32 +119,6 @@ impl<T: Copy + Default> TimingWheel<T> {
         &mut self.records[at as usize]
     }
 
-    /// Adds records that are all due in `tick`, a block at a time. The tick must not have been
-    /// taken or opened.
-    #[inline]
-    pub(crate) fn push_all(&mut self, tick: u64, records: impl ExactSizeIterator<Item = T>) {
-        let mut records = records;
-        if tick - self.base > self.mask {
-            return records.for_each(|record| *self.allocate_in_overflow(tick) = record);
-        }
-        let slot = (tick & self.mask) as usize;
-        while records.len() > 0 {
-            let mut start = self.buckets[slot].cursor;
-            if start.is_multiple_of(RECORDS_PER_BLOCK as u32) {
-                start = self.grow(slot);
-            }
-            let free_cells = RECORDS_PER_BLOCK - start as usize % RECORDS_PER_BLOCK;
-            let end = start + free_cells.min(records.len()) as u32;
-            for (cell, record) in self.records[start as usize..end as usize]
-                .iter_mut()
-                .zip(&mut records)
-            {
-                *cell = record;
-            }
-            self.buckets[slot].cursor = end;
-        }
-    }
-
     #[cold]
     #[inline(never)]
     fn allocate_in_overflow(&mut self, tick: u64) -> &mut T {
@@ -410,9 +384,8 @@ mod tests {
                 };
                 let records: Vec<u32> = (id * 100..id * 100 + count).collect();
                 model.entry(due).or_default().extend(&records);
-                match records[..] {
-                    [record] => wheel.push(due, record),
-                    _ => wheel.push_all(due, records.into_iter()),
+                for record in records {
+                    wheel.push(due, record);
                 }
                 if rng.random_bool(0.3) {
                     let next = wheel.next_due();

@@ -315,13 +315,6 @@ impl Links {
         faults.any(|fault| fault.span_ns.contains(&at_ns) && fault.keys.is_cut())
     }
 
-    /// Returns whether a fault can delay an attempt, so that a later attempt overtakes it.
-    #[inline]
-    pub(crate) fn can_reorder_attempts(&self) -> bool {
-        let mut faults = self.0.iter();
-        faults.any(|fault| fault.keys.affects(Channel::Requests) && !fault.keys.is_cut())
-    }
-
     /// Returns whether a fault can affect a heartbeat of `server` that would arrive at `at_ns`.
     #[inline(never)]
     pub(crate) fn affects_heartbeats(&self, server: u32, at_ns: Nanos) -> bool {

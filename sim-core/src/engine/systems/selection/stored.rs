@@ -1,0 +1,340 @@
+//! Requests that a node stores while they are at a server. Each has a *slot* in `InFlight`, through
+//! which timers, retries and hedges find it.
+//!
+//! **Pauses.** While the node is paused, new requests wait in its queue, and responses and timers
+//! are put off until it resumes. Only the deadlines and cancellations of its clients take effect.
+
+use super::NodeStep;
+use crate::config::Channel;
+use crate::messages::attempt_result::AttemptResult;
+use crate::messages::{Response, ServerMessage, Status, Tag};
+use crate::metrics::node_frame::{Message, MessageKind};
+use crate::metrics::run_result::Decision;
+use crate::model::failure::{FailureKind, RequestOutcome};
+use crate::node::connecting::Dial;
+use crate::node::requests::attempts::Attempt;
+use crate::node::requests::timers::{Timer, TimerKind};
+use crate::node::requests::waiting::ClientRequest;
+use crate::policy::view::View;
+use crate::util::ids::ServerId;
+use crate::util::rng::mix;
+use crate::util::time::Nanos;
+
+/// Why an attempt is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AttemptKind {
+    /// A first attempt or a retry.
+    Regular,
+    /// An additional attempt while another one is still in flight.
+    Hedge,
+}
+
+/// Records what `node` believes about the server of an attempt that it is about to send.
+#[inline(never)]
+fn describe_decision(node: u32, view: &View, attempt: &Attempt) -> Decision {
+    let state = &view.states()[attempt.server];
+    Decision {
+        node,
+        attempt: attempt.into(),
+        active: state.local_in_flight,
+        believed_load: view.load(state),
+        report_age_ns: view.report_age_ns(attempt.server, attempt.sent_ns),
+        true_load: None,
+        lowest_true_load: None,
+    }
+}
+
+impl NodeStep<'_> {
+    /// Stores a request and sends its first attempt.
+    #[inline(never)]
+    pub(super) fn start_stored(&mut self, at_ns: Nanos, request: &ClientRequest, server: ServerId) {
+        let slot = self.in_flight.begin(request);
+        self.start_attempt(at_ns, slot, server, AttemptKind::Regular);
+    }
+
+    /// Sends an attempt of the request in `slot` to `server`, and starts its timeout and hedge
+    /// timers.
+    #[inline(always)]
+    pub(super) fn start_attempt(
+        &mut self,
+        at_ns: Nanos,
+        slot: u32,
+        server: ServerId,
+        kind: AttemptKind,
+    ) {
+        let is_hedge = kind == AttemptKind::Hedge;
+        let number = self.in_flight.next_attempt_number();
+        let mut arrival_ns = self.draw_arrival_ns(at_ns, server, number);
+        let Self {
+            params, in_flight, ..
+        } = self;
+        let history = in_flight.attempts.history(slot);
+        let earlier_attempts = history.attempt_count as usize;
+        let previous = (earlier_attempts > 0).then(|| history.newest());
+        let attempt = Attempt {
+            number,
+            server,
+            first_server: previous.map_or(server, |previous| previous.first_server),
+            sent_ns: at_ns,
+            is_hedge,
+        };
+        in_flight.attempts.add(slot, attempt);
+        let connect = params.has_silent_links.then(|| {
+            let dial = Dial {
+                node: self.id,
+                server,
+                sent_ns: at_ns,
+                arrival_ns,
+                deadline_ns: in_flight.deadline_ns(slot),
+            };
+            in_flight.connections.pending.connect(params, &dial)
+        });
+        let mut set_timer = |kind, after_ns| {
+            let at_ns = at_ns.saturating_add(after_ns);
+            if at_ns < params.after_end_ns() {
+                in_flight.timers.set(Timer {
+                    at_ns,
+                    kind,
+                    number,
+                    slot,
+                });
+            }
+        };
+        let mut timeout_ns = params.workload.attempts.retries.attempt_timeout_ns;
+        if let Some(connect) = connect {
+            (arrival_ns, timeout_ns) = (arrival_ns + connect.delay_ns, connect.timeout_after_ns);
+            if let Some(after_ns) = connect.refused_after_ns {
+                set_timer(TimerKind::Response(Status::Refused), after_ns);
+            }
+        }
+        if let Some(timeout_ns) = timeout_ns {
+            set_timer(TimerKind::AttemptTimeout, timeout_ns);
+        }
+        let hedge = &params.workload.attempts.hedge;
+        let history = in_flight.attempts.history(slot);
+        if let (Some(hedge), Some(hedging)) = (hedge, &mut in_flight.hedging)
+            && history.hedges < hedge.max
+            && let Some(delay_ns) = hedging.delay.delay_ns(at_ns)
+        {
+            set_timer(TimerKind::Hedge, delay_ns);
+        }
+        let ClientRequest {
+            work,
+            connection,
+            origin,
+            ..
+        } = history.request;
+        let connection = (!is_hedge).then_some(connection);
+        let needs_handshake = in_flight.connections.connect(
+            params,
+            connection,
+            server,
+            at_ns,
+            &mut self.counters.result,
+        );
+        let work = params.work_to_send((work, origin), earlier_attempts, server, needs_handshake);
+        if params.workload.sessions.is_some() {
+            self.record_session_attempt(at_ns, slot, &attempt);
+        }
+        self.sample_attempt(at_ns, &attempt, MessageKind::Attempt, arrival_ns);
+        if let Some(decisions) = &mut self.worker.decisions {
+            std::hint::cold_path();
+            decisions.push(describe_decision(self.id, self.view, &attempt));
+        }
+        self.send_attempt(at_ns..arrival_ns, server, number, Tag::Slot(slot), work);
+    }
+
+    /// Processes a response to the request in `slot`. A response that is no longer awaited only
+    /// counts as wasted work.
+    #[inline(never)]
+    pub(super) fn on_stored_response(&mut self, at_ns: Nanos, slot: u32, response: &Response) {
+        let (number, status) = (response.attempt, response.arrival.status());
+        let Some(attempt) = self.in_flight.attempts.awaited(slot, number) else {
+            if status == Status::Ok && self.params.has_advanced_clients {
+                self.counters.result.extra_attempts.wasted_ns +=
+                    u128::from(self.service_ns(response));
+                self.counters.result.extra_attempts.late_responses += 1;
+            }
+            return self.merge_report(at_ns, number);
+        };
+        if self.is_cut_from(Channel::Requests, attempt.server.0, at_ns) {
+            return self.drop_response(at_ns, slot, &attempt);
+        }
+        if let Some(resumes_ns) = self.resumes_ns(at_ns) {
+            self.merge_report(at_ns, number);
+            let kind = TimerKind::Response(status);
+            return self.in_flight.timers.set(Timer {
+                at_ns: resumes_ns,
+                kind,
+                number,
+                slot,
+            });
+        }
+        self.on_status(at_ns, slot, &attempt, status);
+    }
+
+    /// Ends an attempt with `status`. The request ends too, unless the attempt failed and another
+    /// attempt is in flight or a retry follows.
+    #[inline(always)]
+    pub(super) fn on_status(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt, status: Status) {
+        let result = self.close_attempt(at_ns, slot, attempt, Some(status));
+        self.learn_from_response(attempt.server, attempt.number, result);
+        self.in_flight
+            .connections
+            .on_response(attempt.server, status);
+        if self.params.workload.sessions.is_some() {
+            self.record_session_response(at_ns, slot, attempt, status);
+        }
+        match FailureKind::from_status(status) {
+            None => self.succeed(at_ns, slot, attempt),
+            Some(kind) => self.attempt_failed(at_ns, slot, attempt, kind),
+        }
+        self.serve_waiting(at_ns);
+    }
+
+    /// Stops waiting for an attempt, and returns its result for the view. The attempt's duration is
+    /// used to compute the hedge delay, unless it ended with an error other than a timeout, because
+    /// such errors are misleadingly fast.
+    #[inline(always)]
+    pub(super) fn close_attempt(
+        &mut self,
+        at_ns: Nanos,
+        slot: u32,
+        attempt: &Attempt,
+        status: Option<Status>,
+    ) -> AttemptResult {
+        self.in_flight.attempts.end(slot, attempt.number);
+        if let Some(hedging) = &mut self.in_flight.hedging
+            && matches!(status, Some(Status::Ok | Status::TimedOut) | None)
+        {
+            hedging.delay.measure(at_ns, at_ns - attempt.sent_ns);
+        }
+        let failure = status.and_then(FailureKind::from_status);
+        AttemptResult {
+            at_ns,
+            sent_ns: attempt.sent_ns,
+            status,
+            lost_to_hedge: false,
+            has_next_try: failure.is_some_and(|kind| self.has_next_try(at_ns, slot, kind)),
+        }
+    }
+
+    /// Ends a request whose attempt `winner` has succeeded, and abandons its other attempts.
+    #[inline(always)]
+    fn succeed(&mut self, at_ns: Nanos, slot: u32, winner: &Attempt) {
+        let ClientRequest {
+            arrived_ns, work, ..
+        } = self.in_flight.attempts.history(slot).request;
+        if self.is_measured(arrived_ns) && !self.params.is_bad_request(work) {
+            let first_ns = self.in_flight.attempts.first_sent_ns(slot);
+            self.counters.result.queued_ns += u128::from(first_ns - arrived_ns);
+        }
+        self.counters.result.extra_attempts.hedges_won += u64::from(winner.is_hedge);
+        let cancels_losers = self
+            .params
+            .workload
+            .attempts
+            .hedge
+            .as_ref()
+            .is_some_and(|hedge| hedge.cancel);
+        while let Some(loser) = self.in_flight.attempts.newest_awaited(slot) {
+            self.health.abandon(loser.server, loser.sent_ns);
+            let mut result = self.close_attempt(at_ns, slot, &loser, None);
+            result.lost_to_hedge = true;
+            self.record_attempt_end(loser.server, result);
+            if cancels_losers {
+                self.cancel(at_ns, &loser);
+            }
+        }
+        let request = self.close_request(slot);
+        self.end(at_ns, &request, RequestOutcome::Ok, Some(winner));
+    }
+
+    /// Removes the request in `slot`. The request counts as a duplicate if it is not idempotent and
+    /// servers accepted more than one of its attempts.
+    #[inline(always)]
+    fn close_request(&mut self, slot: u32) -> ClientRequest {
+        let history = self.in_flight.attempts.history(slot);
+        if history.attempt_count > history.harmless_attempts + 1 {
+            let is_duplicate =
+                self.is_measured(history.request.arrived_ns) && !self.is_idempotent(slot);
+            self.counters.result.extra_attempts.duplicates += u64::from(is_duplicate);
+        }
+        self.in_flight.end(slot)
+    }
+
+    /// Ends the request in `slot` without a successful attempt.
+    #[inline]
+    pub(super) fn fail_request(&mut self, at_ns: Nanos, slot: u32, outcome: RequestOutcome) {
+        let last = self.in_flight.attempts.history(slot).newest();
+        let request = self.close_request(slot);
+        self.end(at_ns, &request, outcome, Some(&last));
+    }
+
+    /// Drops a response that a partition blocks. If no timeout is configured, the attempt ends as
+    /// lost when the link recovers.
+    #[cold]
+    fn drop_response(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt) {
+        self.counters.result.responses_cut += 1;
+        let params = self.params;
+        let at_ns = (params.fault_schedule).link_recovers_ns(self.id, attempt.server.0, at_ns);
+        if !params.workload.attempts.has_timeout() && at_ns < params.after_end_ns() {
+            self.in_flight.timers.set(Timer {
+                at_ns,
+                kind: TimerKind::Response(Status::Lost),
+                number: attempt.number,
+                slot,
+            });
+        }
+    }
+
+    pub(super) fn is_idempotent(&self, slot: u32) -> bool {
+        let request = &self.in_flight.attempts.history(slot).request;
+        self.params.is_idempotent(request.work, request.arrived_ns)
+    }
+
+    /// Tells the server of `attempt` to drop the attempt.
+    pub(super) fn cancel(&mut self, at_ns: Nanos, attempt: &Attempt) {
+        self.counters.result.extra_attempts.cancels += 1;
+        self.post(at_ns, attempt.server, attempt.number, ServerMessage::Cancel);
+    }
+
+    /// The service time of a successful response that arrives in the current tick.
+    fn service_ns(&self, response: &Response) -> Nanos {
+        let recorded = self
+            .responses
+            .iter()
+            .find_map(|range| range.service_ns(response));
+        recorded.unwrap_or_default()
+    }
+
+    /// Records the start or the failure of an attempt for an animation, if the attempt is in the
+    /// sample. The sample is chosen by a hash, because a sample of every n-th attempt could contain
+    /// only attempts to the same server.
+    #[inline(always)]
+    pub(super) fn sample_attempt(
+        &mut self,
+        at_ns: Nanos,
+        attempt: &Attempt,
+        kind: MessageKind,
+        arrival_ns: Nanos,
+    ) {
+        let Some(one_in) = self.params.attempts_per_message else {
+            return;
+        };
+        std::hint::cold_path();
+        let node = self.id;
+        let peer = attempt.server.0;
+        let hash = mix(u64::from(node) << 32 | u64::from(attempt.number));
+        let route = Channel::Requests.to_server(node, peer);
+        if hash.is_multiple_of(one_in.into()) && !self.params.links().is_cut(route, at_ns) {
+            self.worker.sampled_attempts.push(Message {
+                at_ns,
+                kind,
+                node,
+                peer,
+                delay_ns: arrival_ns - at_ns,
+            });
+        }
+    }
+}
