@@ -3,14 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use lbsim_runner::error::ConfigResult;
-use lbsim_runner::files::{self, read_error_message};
-use lbsim_runner::memory::AvailableMemory;
-use lbsim_runner::study::{Document, ExtraCheck, Study};
 use lbsim_trace::Traces;
 use sim_core::config::{Arrivals, ConfigError, CustomPolicy, TraceConfig};
 use sim_core::settings::nearest;
 use sim_core::{RunError, UserError};
+
+use crate::error::ConfigResult;
+use crate::files::{self, read_error_message};
+use crate::memory::AvailableMemory;
+use crate::study::{Document, ExtraCheck, Study};
 
 /// Dotted keys and the values that override those in a file, as given with `--set`.
 pub type Overrides = [(String, String)];
@@ -85,13 +86,13 @@ pub fn display_name(file: &Path) -> String {
 
 /// Returns whether a TOML text is a sweep rather than a scenario.
 pub fn is_sweep(text: &str) -> bool {
-    has_any_key(text, &["base", "axes"])
+    let table = text.parse::<toml::Table>().unwrap_or_default();
+    table.contains_key("base") || table.contains_key("axes")
 }
 
-/// Returns whether a TOML text has any of these top-level keys.
-pub fn has_any_key(text: &str, keys: &[&str]) -> bool {
-    let table = text.parse::<toml::Table>().unwrap_or_default();
-    keys.iter().any(|key| table.contains_key(*key))
+/// Returns a reader for the request traces that scenarios name, including the embedded samples.
+pub fn traces() -> Traces {
+    Traces::new(files::open)
 }
 
 /// Resolves a document and checks that it fits into this machine's memory.
