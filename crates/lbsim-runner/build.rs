@@ -14,7 +14,7 @@ const ENGINE_SOURCES: [&str; 3] = [
     "../lbsim-trace/src",
 ];
 /// The names of the files and directories in them that only tests use, without an extension.
-const TEST_NAMES: [&str; 2] = ["tests", "reference"];
+const TEST_NAMES: [&str; 2] = ["tests", "reference_engine"];
 /// Files in `data/` that are embedded.
 const FILES: [&str; 3] = ["fleet.toml", "samples.toml", "tour.toml"];
 /// Directories in `data/` whose files are embedded. To keep the download small, the WebAssembly

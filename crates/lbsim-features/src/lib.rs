@@ -1,4 +1,5 @@
-//! An empty crate that lets all documented commands share one compiled engine.
+//! A "workspace hack" crate, as cargo-hakari would generate: it is empty, and lets all documented
+//! commands share one compiled engine.
 //!
 //! Cargo chooses the features of a dependency for each command, and compiles everything above it
 //! again when they differ. `lbsim` and `bench-harness` therefore depend on this crate, whose

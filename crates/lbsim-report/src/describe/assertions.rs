@@ -3,7 +3,6 @@
 use lbsim_runner::censor::NoResponse;
 
 use crate::analysis::assertions::Assertion;
-
 use crate::format::{number, style};
 
 /// Formats an assertion as one line: `PASS  random: success_rate >= 0.99 (actual: 0.9990)`. The

@@ -2,11 +2,10 @@
 
 use std::io::{self, Write};
 
+use super::WriteFile;
 use crate::fleets::VERSION;
 use crate::fleets::league::League;
 use crate::fleets::score::Comparison;
-
-use super::WriteFile;
 
 type Writer<'w> = csv::Writer<&'w mut dyn Write>;
 type WriteRows = fn(&League, &mut Writer<'_>) -> io::Result<()>;

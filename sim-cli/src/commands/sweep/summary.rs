@@ -1,10 +1,8 @@
 //! Reports the failed runs of a sweep, and the end of a shard.
 
 use lbsim_report::format::facts::Facts;
-
 use lbsim_report::format::number::pluralize;
 use lbsim_report::format::style;
-
 use lbsim_report::json::versioned_line;
 use lbsim_runner::memory;
 use lbsim_runner::runs::{FailedRun, Runs};

@@ -19,7 +19,6 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::stability::queues_keep_growing;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
-
 use sim_core::util::statistics::Interval;
 
 use crate::results::Point;

@@ -17,7 +17,6 @@ use hdrhistogram::serialization::interval_log::{
     IntervalLogWriterBuilder, IntervalLogWriterError, Tag,
 };
 use sim_core::config::Scenario;
-
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::tables::{
     BASELINE_KEY, CENSORED_SUFFIX, DOWNTIME_SUFFIXES, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,

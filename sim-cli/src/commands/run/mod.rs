@@ -7,9 +7,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_report::analysis::assertions;
-use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
-
 use lbsim_report::describe::assertions::describe;
+use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_report::format::join_with_and;
 use lbsim_runner::files;
 use lbsim_runner::results_dir::{self, Access};

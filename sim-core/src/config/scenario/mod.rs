@@ -4,18 +4,14 @@ use std::ops::Range;
 
 use super::balancer::proxy_profiles;
 use super::fleet::zones;
-
 use super::timing::UNKNOWN_DURATION_NS;
 use super::traffic::load::lookahead_ns;
 use super::*;
 use crate::messages::load_signal::SignalTrigger;
 use crate::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
 use crate::policy::IdleServer;
-
 use crate::settings::checker::Limits;
-
 use crate::settings::prelude::*;
-
 use crate::settings::toml_tree;
 use crate::util::time::{Nanos, SECOND};
 
