@@ -262,6 +262,8 @@ impl<T: Copy + Default> TimingWheel<T> {
         if self.has(tick) {
             let mut open_records = std::mem::take(&mut self.open_records);
             self.take(tick, &mut open_records);
+            // Records tend to be added in ascending order, which is the worst case for the sort.
+            open_records.reverse();
             self.open_records = open_records;
         }
         self.advance(tick + 1);

@@ -311,7 +311,7 @@ impl NodeStep<'_> {
     /// Records the start or the failure of an attempt for an animation, if the attempt is in the
     /// sample. The sample is chosen by a hash, because a sample of every n-th attempt could contain
     /// only attempts to the same server.
-    #[inline(always)]
+    #[inline]
     pub(super) fn sample_attempt(
         &mut self,
         at_ns: Nanos,
