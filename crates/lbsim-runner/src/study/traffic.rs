@@ -17,64 +17,119 @@ const TRAFFIC_KEYS: [&str; 7] = [
     "requests.N.closed_loop.clients",
 ];
 
+/// A product keeps this many significant digits, so that 1.1 times `30%` is `33%` and not
+/// `33.00000000000001%`.
+const SIGNIFICANT_DIGITS: usize = 12;
+
 impl Document {
-    /// Returns the assignments that apply the document's traffic factor.
+    /// Returns the assignments that multiply the document's traffic by the factor of `--rate 2x`.
+    /// The list is empty without a factor.
     pub fn scaled_traffic(&self) -> Vec<Assignment> {
         let Some(factor) = self.traffic_factor else {
             return Vec::new();
         };
         let root = self.root();
-        let keys = TRAFFIC_KEYS.iter().flat_map(|key| expand_index(root, key));
-        let scaled = keys.filter_map(|key| Some(assign(&key, multiply(root.at(&key)?, factor)?)));
-        let speed = self.trace().map(|trace| trace.scale_rate * factor);
-        let replay = speed.map(|speed| assign("workload.arrivals.trace.scale_rate", speed));
-        scaled.chain(replay).collect()
+        let mut assignments = Vec::new();
+        for key in TRAFFIC_KEYS.iter().flat_map(|key| expand_index(root, key)) {
+            if let Some(value) = root.at(&key)
+                && let Some(product) = multiply_value(value, factor)
+            {
+                assignments.push(assign(key, product));
+            }
+        }
+        // Unlike the other keys, the speed of a replay has a default.
+        if let Some(trace) = self.trace() {
+            let speed = multiply(trace.scale_rate, factor);
+            assignments.push(assign("workload.arrivals.trace.scale_rate", speed));
+        }
+        assignments
     }
 }
 
-/// Multiplies a rate or a number of clients. Returns `None` for an invalid value, which validation reports.
-fn multiply(value: &Value, factor: f64) -> Option<Value> {
+/// Multiplies a rate or a number of clients. Returns `None` for an invalid value, so that validation
+/// reports the value as the user wrote it.
+fn multiply_value(value: &Value, factor: f64) -> Option<Value> {
     if let Value::Integer(Some(clients)) = *value {
-        return Some(((clients as f64 * factor).round() as u32).into());
+        let clients = f64::from(u32::try_from(clients).ok()?);
+        return Some((multiply(clients, factor).round() as u32).into());
     }
     Some(match parse_rate(value.as_str()?).ok()? {
-        RawRate::PerSecond(rate) => format!("{}/s", rate * factor).into(),
-        RawRate::Percent(percent) => format!("{}%", percent * factor).into(),
+        RawRate::PerSecond(rate) => format!("{}/s", multiply(rate, factor)).into(),
+        RawRate::Percent(percent) => format!("{}%", multiply(percent, factor)).into(),
     })
+}
+
+/// Returns the product, rounded to [`SIGNIFICANT_DIGITS`].
+fn multiply(number: f64, factor: f64) -> f64 {
+    let rounded = format!("{:.*e}", SIGNIFICANT_DIGITS - 1, number * factor);
+    rounded.parse().expect("a formatted number")
 }
 
 #[cfg(test)]
 mod tests {
+    use sim_core::config::ConfigError;
+
     use super::*;
-    use crate::study::Study;
+    use crate::study::{KEYS, Study};
+
+    /// Each kind of traffic, with `#` for the values that a factor multiplies.
+    const TRAFFIC: [&str; 7] = [
+        "workload.arrivals.poisson.rate = '#%'",
+        "workload.arrivals.constant.rate = '#000/s'",
+        "workload.arrivals.ramp = { from = '#/s', to = '#%', over = '9s' }",
+        "workload.arrivals.diurnal = { mean = '#%', amplitude = 0.5, period = '9s' }",
+        "workload.arrivals.trace = { file = 'f', length = '2h', scale_rate = # }",
+        "workload.arrivals.closed_loop = { clients = #, think.constant.mean = '1s' }",
+        "workload.arrivals.poisson.rate = '#/s'
+        requests = [{ name = 'batch', service_time.constant.mean = '1s', closed_loop = { clients = #, think.constant.mean = '1s' } }]",
+    ];
+
+    fn resolve(traffic: &str, value: i32, factor: Option<f64>) -> Result<Study, Vec<ConfigError>> {
+        let text = format!(
+            "{}\nfaults = [{{ crash = {{}} }}]\n\
+             servers = [{{ count = 500, concurrency = 8, service_time.constant.mean = '20ms' }}]",
+            traffic.replace('#', &value.to_string())
+        );
+        let mut document = Document::parse(&text, &[]).expect("TOML");
+        document.traffic_factor = factor;
+        Study::resolve(&document, &|_| Err(String::new()), &[], &|_| None)
+    }
 
     #[test]
     fn a_factor_gives_the_same_study_as_the_multiplied_values() {
-        for (keys, value) in [
-            ("poisson.rate = '#%'", 40),
-            ("constant.rate = '#/s'", 90_000),
-            ("ramp = { from = '#/s', to = '#%', over = '9s' }", 40),
-            (
-                "diurnal = { mean = '#%', amplitude = 0.5, period = '9s' }",
-                40,
-            ),
-            (
-                "closed_loop = { clients = #, think.constant.mean = '1s' }",
-                40,
-            ),
-            ("trace = { file = 'f', length = '120s', scale_rate = # }", 2),
-        ] {
-            let resolve = |value: u32, factor| {
-                let text = format!(
-                    "workload.arrivals.{}\nfaults = [{{ at = '90s', crash = {{}} }}]\n\
-                     servers = [{{ count = 500, concurrency = 8, service_time.constant.mean = '20ms' }}]",
-                    keys.replace('#', &value.to_string())
-                );
-                let mut document = Document::parse(&text, &[]).expect("TOML");
-                document.traffic_factor = factor;
-                Study::resolve(&document, &|_| Err(String::new()), &[], &|_| None).expect(keys)
-            };
-            assert_eq!(resolve(value, Some(0.5)), resolve(value / 2, None));
+        for traffic in TRAFFIC {
+            for (value, factor, product) in [(20, 4.0, 80), (20, 0.25, 5), (50, 1.1, 55)] {
+                let scaled = resolve(traffic, value, Some(factor)).expect(traffic);
+                let expected = resolve(traffic, product, None).expect(traffic);
+                assert!(scaled == expected, "{traffic}: {factor}x {value}");
+            }
         }
+    }
+
+    /// A new arrival process fails this test until [`TRAFFIC`] has a case for it, and then fails the
+    /// previous test until the factor applies to it.
+    #[test]
+    fn every_arrival_process_is_tested_with_a_factor() {
+        let is_process = |path: &&str| {
+            path.rsplit_once('.')
+                .is_some_and(|(table, _)| table == "workload.arrivals")
+        };
+        let processes: Vec<&str> = KEYS.iter().map(|key| key.path).filter(is_process).collect();
+        assert!(processes.contains(&"workload.arrivals.poisson"));
+        for process in processes {
+            let is_tested = TRAFFIC.iter().any(|case| case.starts_with(process));
+            assert!(is_tested, "{process}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_factor_only_if_the_factor_has_changed_the_value() {
+        let clients = TRAFFIC[5];
+        let errors = resolve(clients, 1, Some(0.25)).expect_err("no client is left");
+        assert!(errors[0].problem.ends_with("at 0.25x the traffic"));
+        assert_eq!(
+            resolve(clients, -4, Some(2.0)).expect_err("a negative count"),
+            resolve(clients, -4, None).expect_err("a negative count"),
+        );
     }
 }
