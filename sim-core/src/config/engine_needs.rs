@@ -37,8 +37,12 @@ impl Scenario {
     }
 
     /// Returns whether load balancers store every request while it is at a server. Otherwise, a
-    /// request ends with its only response, from which they learn nothing about it but its arrival time.
+    /// request ends with its only response, which brings back nothing but the request's arrival time.
+    ///
+    /// Tests run the other scenarios again with all requests stored, so a feature that is missing here
+    /// changes a result.
     pub fn stores_requests(&self) -> bool {
+        // These are timeouts, retries, hedges and all other keys of that table.
         let manages_attempts = self.workload.attempts != AttemptConfig::default();
         let can_miss_response =
             self.has_faults(FaultKind::targets_nodes) || self.has_silent_links();

@@ -431,8 +431,8 @@ pub struct ExtraAttempts {
     pub hedges_won: u64,
     /// Cancellations sent.
     pub cancels: u64,
-    /// Successful responses that arrived after the load balancer had stopped waiting. Simple
-    /// scenarios do not count them.
+    /// Successful responses that arrived after the load balancer had stopped waiting. They are
+    /// counted only with closed-loop clients, hedges, cancellation, or retry settings beyond `max` and `budget`.
     pub late_responses: u64,
     /// Service time spent on those late responses in the measurement window.
     pub wasted_ns: u128,
