@@ -62,6 +62,9 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
         println!("skipped: valgrind is missing, or {file} has no row for {TARGET}");
         return Ok(ExitCode::from(SKIPPED));
     }
+    if !args.record && records.iter().any(|record| record.compiler != COMPILER) {
+        println!("The limits are wider, because {file} was not recorded with {COMPILER}.");
+    }
     let mut has_risen = false;
     for record in &mut records {
         let Record {
