@@ -40,8 +40,7 @@ pub struct Defaults {
 }
 
 impl AxisArgs {
-    /// Returns all combinations of each part of a grid, without duplicates. Threads vary fastest, so
-    /// the runs that a speedup compares are close in time.
+    /// Returns all combinations of each part of a grid, without duplicates.
     ///
     /// # Errors
     /// One of the cells cannot be simulated.

@@ -3,6 +3,7 @@
 //! The command measures the grid in rounds, with at most one run per cell in each. A temporary
 //! slowdown of the machine therefore affects one repeat of many cells, not all repeats of one cell.
 //! It only adds time, so the fastest run of a cell counts.
+//! A run on several threads also measures its speedup and the host's limit, of which the medians count.
 //! Every finished run goes into a journal, from which the same command resumes.
 
 mod machine;
@@ -41,6 +42,9 @@ const MIN_REPEATS: u32 = 3;
 const MAX_REPEATS: u32 = 20;
 /// Between those limits, a cell gets as many runs as fit into this many seconds.
 const CELL_BUDGET_S: f64 = 3.0;
+/// A host cannot show a speedup if independent processes gain less than this factor. Two threads reach
+/// as little as 69% of the host's limit, which is no gain below this value.
+const MIN_HOST_LIMIT: f64 = 1.5;
 /// The default memory limit. It is fixed so that most machines measure the same cells.
 const DEFAULT_MEMORY_MB: u32 = 4_000;
 
@@ -109,6 +113,8 @@ struct Trial {
     cell: GridCell,
     /// The engine's estimate of the memory that one run needs, in bytes.
     estimated_bytes: u64,
+    /// Whether one process per thread fits in memory, which measuring the host's limit requires.
+    fits_side_by_side: bool,
     runs: Vec<Measurement>,
     /// Why the cell gets no further runs.
     problem: Option<Problem>,
@@ -134,6 +140,20 @@ impl Trial {
     fn is_due(&self, round: usize, rounds: usize, repeats: Option<u32>) -> bool {
         let due_runs = (round * self.wanted_runs(repeats)).div_ceil(rounds);
         self.problem.is_none() && self.runs.len() < due_runs
+    }
+
+    /// Executes one more run.
+    fn measure(&self) -> Result<Measurement, Failure> {
+        if self.cell.threads > 1 {
+            self.cell.measure_with_speedup(self.fits_side_by_side)
+        } else {
+            self.cell.measure_in_new_process()
+        }
+    }
+
+    /// Returns the median of the host's limit over the runs that measured it.
+    fn host_limit(&self) -> Option<f64> {
+        self.median(|run| run.speedup?.host_limit)
     }
 
     /// Returns the lowest value of the runs that have it.
@@ -240,6 +260,13 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     for trial in &trials {
         if let Some(note) = trial.note() {
             println!("Not measured: {}: {note}", trial.cell);
+        } else if trial.cell.threads > 1 && trial.host_limit().is_none() {
+            println!(
+                "Not measured: the host's limit for {}: one process per thread needs about {:.0} MB \
+                 of memory",
+                trial.cell,
+                megabytes(trial.estimated_bytes * u64::from(trial.cell.threads)),
+            );
         }
     }
     if trials
@@ -249,6 +276,9 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
         println!("To measure larger cells, raise --memory-mb. Finished runs are reused.");
     }
     if let Some(warning) = describe_load(&trials, &args.out.join(JOURNAL_DIR)) {
+        eprintln!("warning: {warning}");
+    }
+    if let Some(warning) = describe_weak_host(&trials) {
         eprintln!("warning: {warning}");
     }
     let has_failed = trials
@@ -304,15 +334,31 @@ fn describe_load(trials: &[Trial], journal: &Path) -> Option<String> {
     })
 }
 
+/// Returns a warning if the host's limit is below [`MIN_HOST_LIMIT`] for any cell.
+fn describe_weak_host(trials: &[Trial]) -> Option<String> {
+    let limits: Vec<f64> = trials.iter().filter_map(Trial::host_limit).collect();
+    let low = limits.iter().filter(|&&limit| limit < MIN_HOST_LIMIT);
+    let low = low.count();
+    (low > 0).then(|| {
+        format!(
+            "this host cannot show a speedup in {low} of {} on several threads. Even independent \
+             processes gained less than {MIN_HOST_LIMIT}x there (see the column speedup_limit).",
+            pluralize(limits.len() as u64, "cell"),
+        )
+    })
+}
+
 /// Gives each cell its earlier runs, and marks the cells that do not fit in memory.
 fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>, Failure> {
     let limit_bytes = (u64::from(args.memory_mb) * 1_000_000).min(Executor::new(None).memory_bytes);
     let mut trials = Vec::new();
     for cell in cells {
         let estimated_bytes = memory::estimate(&cell.scenario()?).total_bytes;
+        let fits_side_by_side = estimated_bytes * u64::from(cell.threads) <= limit_bytes;
         let mut trial = Trial {
             cell,
             estimated_bytes,
+            fits_side_by_side,
             runs: Vec::new(),
             problem: None,
         };
@@ -356,7 +402,7 @@ fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<
         let bar = ProgressBar::new(runs).with_style(style.expect("a template"));
         for trial in due {
             bar.set_message(trial.cell.to_string());
-            match trial.cell.measure_in_new_process() {
+            match trial.measure() {
                 Ok(run) => {
                     store.journal.append(&store.next_key(trial), &run)?;
                     trial.runs.push(run);
@@ -375,6 +421,7 @@ mod tests {
     use clap::FromArgMatches;
 
     use super::*;
+    use crate::measure::Speedup;
 
     /// Returns a trial with one run of 1,000,000 requests for each of these times per request.
     pub fn trial(servers: u32, threads: u32, ns_per_request: &[f64]) -> Trial {
@@ -395,9 +442,33 @@ mod tests {
                 times_systems: false,
             },
             estimated_bytes: 5_000_000,
+            fits_side_by_side: true,
             runs: ns_per_request.iter().map(run).collect(),
             problem: None,
         }
+    }
+
+    /// Returns `trial` with these pairs of a speedup and the host's limit in its runs.
+    pub fn with_speedups(mut trial: Trial, speedups: &[(f64, Option<f64>)]) -> Trial {
+        for (run, &(factor, host_limit)) in trial.runs.iter_mut().zip(speedups) {
+            run.speedup = Some(Speedup { factor, host_limit });
+        }
+        trial
+    }
+
+    #[test]
+    fn a_host_cannot_show_a_speedup_if_its_median_limit_is_too_low() {
+        let warning = |limits: [f64; 3]| {
+            let speedups = limits.map(|limit| (1.0, Some(limit)));
+            describe_weak_host(&[
+                trial(10, 1, &[1.0]),
+                with_speedups(trial(10, 2, &[1.0]), &[(1.0, Some(2.0))]),
+                with_speedups(trial(20, 2, &[1.0; 3]), &speedups),
+            ])
+        };
+        assert_eq!(warning([1.0, 1.5, 2.0]), None);
+        let text = warning([1.0, 1.49, 2.0]).unwrap();
+        assert!(text.contains("cannot show a speedup in 1 of 2 cells"));
     }
 
     #[test]

@@ -44,24 +44,23 @@ pub fn table(rows: &[Row<'_>]) -> String {
         let labels = [setup.workload.name()].into_iter().chain(sizes);
         table.push(labels.chain(policies.iter().map(time)));
     }
-    let has_speedup = rows
-        .iter()
-        .any(|row| row.threads > 1 && row.speedup.is_some());
-    let speedup = if has_speedup {
-        ", and the speedup over one thread"
+    let legend = if rows.iter().any(|row| row.speedup.is_some()) {
+        "\nIn parentheses: the speedup over one thread, of the limit that independent processes reach on this host"
     } else {
         ""
     };
-    format!("Time per request of the fastest run in ns{speedup}\n{table}")
+    format!("Time per request of the fastest run in ns{legend}\n{table}")
 }
 
 fn format_time(row: &Row<'_>) -> String {
-    match (row.ns_per_request, row.speedup) {
-        (None, _) => "-".to_owned(),
-        (Some(ns), Some(speedup)) if row.threads > 1 => {
-            format!("({speedup:.1}x) {}", count(ns.round()))
-        }
-        (Some(ns), _) => count(ns.round()),
+    let Some(ns) = row.ns_per_request else {
+        return "-".to_owned();
+    };
+    let time = count(ns.round());
+    match (row.speedup, row.speedup_limit) {
+        (Some(speedup), Some(limit)) => format!("({speedup:.1}x of {limit:.1}x) {time}"),
+        (Some(speedup), None) => format!("({speedup:.1}x) {time}"),
+        (None, _) => time,
     }
 }
 
@@ -122,23 +121,25 @@ fn figure(
 mod tests {
     use super::*;
     use crate::scale::table::rows;
-    use crate::scale::tests::trial;
+    use crate::scale::tests::{trial, with_speedups};
 
     #[test]
     fn the_table_has_times_speedups_and_gaps() {
         let trials = [
             trial(5_000, 1, &[1_700.0]),
-            trial(5_000, 2, &[1_000.0]),
+            with_speedups(trial(5_000, 2, &[1_000.0]), &[(1.7, Some(1.9))]),
             trial(9_000, 1, &[]),
         ];
         let text = table(&rows(&trials));
-        let lines = text.lines().skip(2);
+        let lines = text.lines().skip(3);
         let cells: Vec<Vec<&str>> = lines
             .map(|line| line.split_whitespace().collect())
             .collect();
         let expected = [
             &["uniform", "5,000", "1", "1", "1,700"][..],
-            &["uniform", "5,000", "1", "2", "(1.7x)", "1,000"],
+            &[
+                "uniform", "5,000", "1", "2", "(1.7x", "of", "1.9x)", "1,000",
+            ],
             &["uniform", "9,000", "1", "1", "-"],
         ];
         assert_eq!(cells, expected);

@@ -6,7 +6,7 @@ use bench_harness::bench_workload::Workload;
 use serde::Serialize;
 
 use super::{Problem, Trial, megabytes};
-use crate::measure::{GridCell, Measurement};
+use crate::measure::Measurement;
 
 /// `data/scalability/README.md` describes the columns. `None` becomes an empty field.
 #[derive(Debug, Serialize)]
@@ -24,6 +24,7 @@ pub struct Row<'a> {
     ns_per_request_max: Option<f64>,
     requests_per_s: Option<f64>,
     pub speedup: Option<f64>,
+    pub speedup_limit: Option<f64>,
     cpu_share: Option<f64>,
     setup_ms: Option<f64>,
     peak_memory_mb: Option<f64>,
@@ -63,15 +64,9 @@ pub fn write(rows: &[Row<'_>], out: impl Write) -> io::Result<()> {
 fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
     let Trial { cell, runs, .. } = trial;
     let times = || runs.iter().map(|run| run.ns_per_request);
-    let fastest_ns = |trial: &Trial| trial.lowest(|run| Some(run.ns_per_request));
-    let ns_per_request = fastest_ns(trial);
-    let find = |cell: GridCell| all.iter().find(|other| other.cell == cell);
-    let on_one_thread = GridCell {
-        threads: 1,
-        ..cell.clone()
-    };
-    let baseline_ns = find(on_one_thread).and_then(fastest_ns);
-    let timed = find(cell.with_system_times());
+    let ns_per_request = trial.lowest(|run| Some(run.ns_per_request));
+    let timed_cell = cell.with_system_times();
+    let timed = all.iter().find(|other| other.cell == timed_cell);
     let system_ns = |time: fn(&Measurement) -> Option<f64>| timed?.lowest(time).map(round);
     let peak_memory_mb = runs
         .iter()
@@ -94,9 +89,8 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
         ns_per_request_median: trial.median(|run| Some(run.ns_per_request)).map(round),
         ns_per_request_max: times().reduce(f64::max).map(round),
         requests_per_s: ns_per_request.map(|ns| (1e9 / ns).round()),
-        speedup: baseline_ns
-            .zip(ns_per_request)
-            .map(|(baseline_ns, ns)| round(baseline_ns / ns)),
+        speedup: trial.median(|run| Some(run.speedup?.factor)).map(round),
+        speedup_limit: trial.host_limit().map(round),
         cpu_share: trial.median(|run| run.cpu_share).map(round),
         setup_ms: trial.lowest(|run| Some(run.setup_ms)).map(round),
         peak_memory_mb: peak_memory_mb.map(round),
@@ -118,7 +112,7 @@ fn round(value: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scale::tests::trial;
+    use crate::scale::tests::{trial, with_speedups};
 
     #[test]
     fn rows_have_the_fastest_run_speedups_and_reasons() {
@@ -132,9 +126,12 @@ mod tests {
         }
         let trials = [
             timed,
-            trial(10, 2, &[90.0, 70.0]),
+            with_speedups(
+                trial(10, 2, &[90.0, 70.0]),
+                &[(1.2, Some(1.9)), (1.6, Some(1.7))],
+            ),
             trial(10, 1, &[900.0, 100.0, 125.0]),
-            trial(20, 2, &[50.0]),
+            with_speedups(trial(20, 2, &[50.0]), &[(1.5, None)]),
             Trial {
                 problem: too_large,
                 ..trial(20, 1, &[])
@@ -148,12 +145,12 @@ mod tests {
         write(&rows(&trials), &mut text).unwrap();
         let text = String::from_utf8(text).unwrap();
         let expected = [
-            "10,1,random,2,uniform,ok,2,1000000,70.0,80.0,90.0,14285714.0,1.43,,0.0,,5.0,,,,,,",
-            "10,1,random,1,uniform,ok,3,1000000,100.0,125.0,900.0,10000000.0,1.0,,0.0,,5.0,,1.0,,,,",
-            "20,1,random,2,uniform,ok,1,1000000,50.0,50.0,50.0,20000000.0,,,0.0,,5.0,,,,,,",
-            "20,1,random,1,uniform,too_large,0,,,,,,,,,,5.0,,,,,,\
+            "10,1,random,2,uniform,ok,2,1000000,70.0,80.0,90.0,14285714.0,1.4,1.8,,0.0,,5.0,,,,,,",
+            "10,1,random,1,uniform,ok,3,1000000,100.0,125.0,900.0,10000000.0,,,,0.0,,5.0,,1.0,,,,",
+            "20,1,random,2,uniform,ok,1,1000000,50.0,50.0,50.0,20000000.0,1.5,,,0.0,,5.0,,,,,,",
+            "20,1,random,1,uniform,too_large,0,,,,,,,,,,,5.0,,,,,,\
              needs about 5 MB of memory; the limit is 4 MB",
-            "30,1,random,1,uniform,failed,0,,,,,,,,,,5.0,,,,,,killed; by us",
+            "30,1,random,1,uniform,failed,0,,,,,,,,,,,5.0,,,,,,killed; by us",
         ];
         assert_eq!(text.lines().skip(1).collect::<Vec<_>>(), expected);
     }

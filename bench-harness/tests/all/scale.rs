@@ -96,6 +96,7 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
                 .unwrap_or_else(|| panic!("scale.csv has no column {name}"));
             let is_valid = match kind.as_str() {
                 _ if name == "peak_memory_mb" && !cfg!(target_os = "linux") => value.is_empty(),
+                _ if name.starts_with("speedup") => value.is_empty(),
                 // It depends on the kernel and on the load.
                 _ if name == "cpu_share" => {
                     value.is_empty()
@@ -131,6 +132,31 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
             "data/scalability/README.md lacks {name}"
         );
     }
+}
+
+#[test]
+fn scale_measures_the_limit_of_the_host_beside_a_speedup() {
+    let grid =
+        "--workloads uniform --servers 10000 --nodes 4 --policies random --threads 2 --repeats 1";
+    let out = tempfile::tempdir().unwrap();
+    let (code, stdout, stderr) = scale(out.path(), grid);
+    assert_eq!(code, 0, "{stderr}");
+    assert!(stdout.contains("x of "), "{stdout}");
+    let row = &read_rows(out.path())[0];
+    for column in ["speedup", "speedup_limit"] {
+        assert!(row[column].parse::<f64>().unwrap() > 0.0, "{row:?}");
+    }
+
+    // One process fits in this memory, but two do not.
+    let memory_mb = row["estimated_memory_mb"].parse::<f64>().unwrap().ceil();
+    let out = tempfile::tempdir().unwrap();
+    let (_, stdout, _) = scale(out.path(), &format!("{grid} --memory-mb {memory_mb}"));
+    assert!(
+        stdout.contains("Not measured: the host's limit"),
+        "{stdout}"
+    );
+    let row = &read_rows(out.path())[0];
+    assert!(!row["speedup"].is_empty() && row["speedup_limit"].is_empty());
 }
 
 #[test]
