@@ -6,15 +6,19 @@ use sim_core::settings::{RawRate, Value, parse_rate};
 
 use super::{Assignment, Document, assign};
 
+/// Multiplies the value of a key by a factor. It returns `None` for an invalid value, so that validation
+/// reports the value as the user wrote it.
+type Multiply = fn(&Value, f64) -> Option<Value>;
+
 /// The request rates and the numbers of closed-loop clients.
-const TRAFFIC_KEYS: [&str; 7] = [
-    "workload.arrivals.poisson.rate",
-    "workload.arrivals.constant.rate",
-    "workload.arrivals.ramp.from",
-    "workload.arrivals.ramp.to",
-    "workload.arrivals.diurnal.mean",
-    "workload.arrivals.closed_loop.clients",
-    "requests.N.closed_loop.clients",
+const TRAFFIC_KEYS: [(&str, Multiply); 7] = [
+    ("workload.arrivals.poisson.rate", multiply_rate),
+    ("workload.arrivals.constant.rate", multiply_rate),
+    ("workload.arrivals.ramp.from", multiply_rate),
+    ("workload.arrivals.ramp.to", multiply_rate),
+    ("workload.arrivals.diurnal.mean", multiply_rate),
+    ("workload.arrivals.closed_loop.clients", multiply_clients),
+    ("requests.N.closed_loop.clients", multiply_clients),
 ];
 
 /// A product keeps this many significant digits, so that 1.1 times `30%` is `33%` and not
@@ -30,11 +34,13 @@ impl Document {
         };
         let root = self.root();
         let mut assignments = Vec::new();
-        for key in TRAFFIC_KEYS.iter().flat_map(|key| expand_index(root, key)) {
-            if let Some(value) = root.at(&key)
-                && let Some(product) = multiply_value(value, factor)
-            {
-                assignments.push(assign(key, product));
+        for (declared, multiply_value) in TRAFFIC_KEYS {
+            for key in expand_index(root, declared) {
+                if let Some(value) = root.at(&key)
+                    && let Some(product) = multiply_value(value, factor)
+                {
+                    assignments.push(assign(key, product));
+                }
             }
         }
         // Unlike the other keys, the speed of a replay has a default.
@@ -46,13 +52,15 @@ impl Document {
     }
 }
 
-/// Multiplies a rate or a number of clients. Returns `None` for an invalid value, so that validation
-/// reports the value as the user wrote it.
-fn multiply_value(value: &Value, factor: f64) -> Option<Value> {
-    if let Value::Integer(Some(clients)) = *value {
-        let clients = f64::from(u32::try_from(clients).ok()?);
-        return Some((multiply(clients, factor).round() as u32).into());
-    }
+fn multiply_clients(value: &Value, factor: f64) -> Option<Value> {
+    let Value::Integer(Some(clients)) = *value else {
+        return None;
+    };
+    let clients = f64::from(u32::try_from(clients).ok()?);
+    Some((multiply(clients, factor).round() as u32).into())
+}
+
+fn multiply_rate(value: &Value, factor: f64) -> Option<Value> {
     Some(match parse_rate(value.as_str()?).ok()? {
         RawRate::PerSecond(rate) => format!("{}/s", multiply(rate, factor)).into(),
         RawRate::Percent(percent) => format!("{}%", multiply(percent, factor)).into(),
@@ -127,9 +135,11 @@ mod tests {
         let clients = TRAFFIC[5];
         let errors = resolve(clients, 1, Some(0.25)).expect_err("no client is left");
         assert!(errors[0].problem.ends_with("at 0.25x the traffic"));
-        assert_eq!(
-            resolve(clients, -4, Some(2.0)).expect_err("a negative count"),
-            resolve(clients, -4, None).expect_err("a negative count"),
-        );
+        for (traffic, invalid) in [(clients, -4), ("workload.arrivals.poisson.rate = #", 100)] {
+            assert_eq!(
+                resolve(traffic, invalid, Some(2.0)).expect_err(traffic),
+                resolve(traffic, invalid, None).expect_err(traffic),
+            );
+        }
     }
 }
