@@ -120,6 +120,8 @@ pub struct RunParams {
     heartbeats_per_request: f64,
     /// The features that the policy requires.
     pub(crate) needs: Requirements,
+    /// Whether the policy is a real proxy.
+    pub(crate) is_real_proxy: bool,
     /// See [`Scenario::has_load_signals`].
     pub(crate) has_load_signals: bool,
     /// Whether the run tracks per-client state: sessions, connections or cached keys.
@@ -355,6 +357,7 @@ impl RunParams {
             rate_steps: scenario.rate_steps(),
             has_advanced_clients: scenario.workload.has_advanced_clients(),
             needs: scenario.policy.requirements(),
+            is_real_proxy: scenario.policy.system().is_some(),
             has_load_signals: scenario.has_load_signals(),
             tracks_clients: scenario.tracks_clients(),
             has_silent_links: scenario.has_silent_links(),
