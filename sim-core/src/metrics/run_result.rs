@@ -354,8 +354,8 @@ pub struct NodeResult {
     pub total: Counts,
     /// Sum of the latencies of its measured requests, as defined for [`RunResult::latency`].
     pub latency_sum_ns: u128,
-    /// Total time that successful measured requests waited in the load balancer's queue, from
-    /// arrival to the first attempt.
+    /// Total time that successful measured requests waited in the load balancer's queue, before
+    /// their first attempts and their retries.
     pub queued_ns: u128,
     /// Attempts sent.
     pub dispatched: u64,

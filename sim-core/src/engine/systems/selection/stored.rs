@@ -227,7 +227,8 @@ impl NodeStep<'_> {
         } = self.in_flight.attempts.history(slot).request;
         if self.is_measured(arrived_ns) && !self.params.is_bad_request(work) {
             let first_ns = self.in_flight.attempts.first_sent_ns(slot);
-            self.counters.result.queued_ns += u128::from(first_ns - arrived_ns);
+            let retry_wait_ns = self.in_flight.attempts.history(slot).retry_wait_ns;
+            self.counters.result.queued_ns += u128::from(first_ns - arrived_ns + retry_wait_ns);
         }
         self.counters.result.extra_attempts.hedges_won += u64::from(winner.is_hedge);
         let cancels_losers = self
