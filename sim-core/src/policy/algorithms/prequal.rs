@@ -6,8 +6,8 @@
 //!
 //! * **Probes.** Each request triggers `probes` probes to distinct random available servers.
 //!   Fractions accumulate.
-//! * **Selection.** A response is *hot* if its RIF exceeds the `hot_quantile` of the last 128
-//!   responses; if that quantile has rank 0, all are hot. The cold response with the lowest latency
+//! * **Selection.** A response is *hot* if its RIF is at least the `hot_quantile` of the last 128
+//!   responses. With a quantile of 1, none is hot. The cold response with the lowest latency
 //!   wins, or else the hot one with the lowest RIF. Ties go to the lower value of the other metric,
 //!   then to the older response. With fewer than two responses from eligible servers, the choice is
 //!   random. Sending a request adds 1 to the RIF and counts as one use of the response.
@@ -17,8 +17,8 @@
 //!   divisor is not positive. Each request also removes `removals` responses, alternating between
 //!   the oldest and the worst: the hot one with the highest RIF, or the slowest if none is hot.
 //!
-//! The paper's trend over `hot_quantile` appears only if the fast servers have capacity to spare.
-//! Near the capacity limit, a lower quantile is better. See `docs/explanation/policies.md`.
+//! An RIF that equals the quantile is hot, as in section 5.3 of the paper. Section 4 counts only a
+//! higher RIF as hot.
 //!
 //! Cost: O(pool) per selection, and up to 128 steps per probe response.
 //!
@@ -44,7 +44,7 @@ settings! {
         "removals" => removals: f64 = 1.0, at_least(0.0).to(100.0);
         /// Age at which a probe response is discarded.
         "max_age" => max_age_ns: Nanos = SECOND, POSITIVE_TIME;
-        /// Quantile of recently probed in-flight counts above which a server is hot. With 0, only
+        /// Quantile of recently probed in-flight counts at or above which a server is hot. With 0, only
         /// in-flight requests decide; with 1, only latency.
         "hot_quantile" => hot_quantile: f64 = 0.840_896_415_253_714_6, at_least(0.0).to(1.0).with_unit("share");
         /// Slack in the reuse limit of a probe response. A higher value makes an empty pool, and
@@ -124,19 +124,19 @@ impl Prequal {
         }
     }
 
-    /// Returns the highest RIF that is not hot, or `None` if every RIF is hot.
-    fn max_cold_rif(&self) -> Option<u32> {
+    /// Returns the lowest RIF that is hot, or `None` if no RIF is hot.
+    fn min_hot_rif(&self) -> Option<u32> {
         let rifs = self.recent_rifs.sorted();
         let rank = (self.config.hot_quantile * rifs.len() as f64) as usize;
-        rank.checked_sub(1).map(|index| rifs[index])
+        rifs.get(rank).copied()
     }
 
     /// Returns a sort key for responses. Lower is better, and all cold responses precede all hot
     /// ones.
     fn rank(&self) -> impl Fn(&ProbeResponse) -> u64 + use<> {
-        let max_cold_rif = self.max_cold_rif();
+        let min_hot_rif = self.min_hot_rif();
         move |response| {
-            let is_hot = max_cold_rif.is_none_or(|max_rif| response.rif > max_rif);
+            let is_hot = min_hot_rif.is_some_and(|min_rif| response.rif >= min_rif);
             // The bits of a non-negative `f32` sort like its value and fit into 31 bits.
             let (rif, latency) = (
                 u64::from(response.rif),
@@ -404,6 +404,25 @@ mod tests {
         assert!((0..50).any(|seed| choose(&mut policy, 0, seed) != 0));
     }
 
+    /// The three fast servers have the same RIF. It is the quantile from 0.25 on, so they are all hot.
+    #[test]
+    fn a_tie_with_the_quantile_is_hot() {
+        let responses = [
+            (0, 1, 9.0, 0),
+            (1, 4, 1.0, 0),
+            (2, 4, 2.0, 0),
+            (3, 4, 3.0, 0),
+        ];
+        for (hot_quantile, best) in [(0.25, 0), (0.5, 0), (0.99, 0), (1.0, 1)] {
+            let config = PrequalConfig {
+                hot_quantile,
+                ..PrequalConfig::default()
+            };
+            let selected = choose(&mut policy(config, &responses), 0, 1);
+            assert_eq!(selected, best, "{hot_quantile}");
+        }
+    }
+
     proptest! {
         /// Compares the incremental quantile with one computed by sorting.
         #[test]
@@ -416,8 +435,8 @@ mod tests {
             let mut last: Vec<u32> = rifs.iter().rev().take(RIF_WINDOW).copied().collect();
             last.sort_unstable();
             let rank = (hot_quantile * last.len() as f64).floor() as usize;
-            let expected = (rank > 0).then(|| last[rank - 1]);
-            prop_assert_eq!(policy(config, &responses).max_cold_rif(), expected);
+            let expected = (rank < last.len()).then(|| last[rank]);
+            prop_assert_eq!(policy(config, &responses).min_hot_rif(), expected);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Consistent hashing on a ring ([`crate::policy::hashing::ring`]): selects the first eligible
-//! server at or after the hash of the request's key.
+//! server at or after the hash of the request's key, or the eligible server that is nearest to that hash.
 //!
 //! Cost: O(log ring size) while most servers are eligible.
 //!
@@ -7,7 +7,7 @@
 
 use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
-use crate::policy::hashing::Ring;
+use crate::policy::hashing::{Hasher, NearestRing, Ring};
 use crate::policy::prelude::*;
 
 /// Envoy's limit on the ring size.
@@ -26,6 +26,10 @@ settings! {
         /// `minimum_ring_size` instead.
         "points_per_weight" => points_per_weight: Option<u32> = None,
             or_off(count(1..=10_000).with_unit("points"));
+        /// The point of the ring that a key goes to. `next`: the first point after its hash, as in
+        /// Envoy. `nearest`: the nearest point in either direction, as in HAProxy, which spreads the
+        /// keys as evenly as twice as many points would.
+        "lookup" => takes_nearest: bool = false, Words(&[("next", false), ("nearest", true)]);
         /// The load bound and the capacity gate.
         .. keyed: HashPolicyConfig = HashPolicyConfig::default();
     }
@@ -52,7 +56,14 @@ impl Parameters for RingHashConfig {
     }
 
     fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
-        boxed(HashPolicy::new(context, self.table(context), &self.keyed))
+        if self.takes_nearest {
+            let (config, hasher) = (self.clone(), context.hasher);
+            let build = move |weights: &[f64]| NearestRing(config.build_ring(weights, hasher));
+            let table = FleetTable::new(context, build);
+            boxed(HashPolicy::new(context, table, &self.keyed))
+        } else {
+            boxed(HashPolicy::new(context, self.table(context), &self.keyed))
+        }
     }
 }
 
@@ -60,10 +71,12 @@ impl RingHashConfig {
     /// Returns the ring of one load balancer.
     pub(crate) fn table(&self, context: &PolicyContext) -> FleetTable<Ring> {
         let (config, hasher) = (self.clone(), context.hasher);
-        FleetTable::new(context, move |weights| {
-            let min_size = config.size(weights.iter().sum());
-            Ring::new(weights, min_size, config.maximum_ring_size, hasher)
-        })
+        FleetTable::new(context, move |weights| config.build_ring(weights, hasher))
+    }
+
+    fn build_ring(&self, weights: &[f64], hasher: Hasher) -> Ring {
+        let min_size = self.size(weights.iter().sum());
+        Ring::new(weights, min_size, self.maximum_ring_size, hasher)
     }
 
     /// Returns the minimum number of ring points for servers whose weights sum to `total_weight`.

@@ -14,7 +14,7 @@
 //!
 //! Cost: O(1) if the first server has room. Otherwise it is O(servers tried) with `next`, and
 //! O(servers) with `jump` or after a change of the usable servers. Source: Mirrokni, Thorup and
-//! Zadimoghaddam, "Consistent hashing with bounded loads", 2016.
+//! Zadimoghaddam, "Consistent hashing with bounded loads", SODA 2018.
 
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ pub(crate) mod ring;
 use crate::util::rng::mix;
 
 pub(crate) use maglev::Maglev;
-pub(crate) use ring::Ring;
+pub(crate) use ring::{NearestRing, Ring};
 
 /// A table that maps each hash to a sequence of servers.
 pub(crate) trait HashTable {
@@ -100,6 +100,8 @@ mod tests {
     fn only_the_keys_of_a_lost_server_move() {
         let hasher = Hasher::new(5);
         only_its_keys_move(&Maglev::new(&[1.0; 10], 65_537, hasher), hasher);
-        only_its_keys_move(&Ring::new(&[1.0; 10], 200_000, 8_388_608, hasher), hasher);
+        let ring = Ring::new(&[1.0; 10], 200_000, 8_388_608, hasher);
+        only_its_keys_move(&ring, hasher);
+        only_its_keys_move(&NearestRing(ring), hasher);
     }
 }

@@ -1,5 +1,6 @@
 //! The hash ring. Each server has points on a circle of hashes, in proportion to its weight, and a
-//! key goes to the server of the first point at or after its hash.
+//! key goes to the server of the first point at or after its hash. In a [`NearestRing`], a key goes to
+//! the nearest point in either direction instead.
 //!
 //! The layout follows Envoy's `ring_hash`. The lightest server gets a whole number of points, and
 //! the total is at least `minimum` but at most `maximum`. With weights normalized to sum to 1,
@@ -55,6 +56,33 @@ impl HashTable for Ring {
     }
 }
 
+/// A ring whose points are visited in order of their distance from the hash.
+///
+/// A point then owns half of the gap on each side, which halves the variance of the servers' shares.
+/// Source: `chash_get_server_hash` in HAProxy's `src/lb_chash.c`.
+#[derive(Clone, Debug)]
+pub(crate) struct NearestRing(pub(crate) Ring);
+
+impl HashTable for NearestRing {
+    /// Yields each server once per point. Of two points at the same distance, the one before `hash`
+    /// comes first.
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
+        let Ring { points, servers } = &self.0;
+        let start = points.partition_point(|&point| point < hash);
+        // Going clockwise from the hash, these are the points that have not been visited.
+        let mut rest = (start..points.len()).chain(0..start);
+        std::iter::from_fn(move || {
+            let (next, previous) = (rest.clone().next()?, rest.clone().next_back()?);
+            let index = if hash.wrapping_sub(points[previous]) <= points[next].wrapping_sub(hash) {
+                rest.next_back()?
+            } else {
+                rest.next()?
+            };
+            Some(servers[index])
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::policy::hashing::ring::*;
@@ -95,6 +123,31 @@ mod tests {
             }
             assert_eq!(ring.sequence(hash).count(), ring.points.len());
         }
+    }
+
+    #[test]
+    fn the_nearest_ring_visits_all_points_in_order_of_distance() {
+        let hasher = Hasher::new(3);
+        let ring = NearestRing(Ring::new(&[1.0, 2.0, 1.5, 0.5], 20, 1_000, hasher));
+        let Ring { points, servers } = &ring.0;
+        let keys = (0..500).map(|key| hasher.key(key));
+        for hash in keys.chain([0, points[3], u64::MAX]) {
+            let distance = |point: u64| point.wrapping_sub(hash).min(hash.wrapping_sub(point));
+            let mut order: Vec<usize> = (0..points.len()).collect();
+            order.sort_by_key(|&index| distance(points[index]));
+            let expected = order.iter().map(|&index| servers[index]);
+            assert!(ring.sequence(hash).eq(expected), "{hash}");
+        }
+    }
+
+    #[test]
+    fn the_earlier_point_wins_at_an_equal_distance() {
+        let ring = NearestRing(Ring {
+            points: vec![10, 20],
+            servers: vec![0, 1],
+        });
+        let first = |hash| ring.sequence(hash).next();
+        assert_eq!([first(15), first(16)], [Some(0), Some(1)]);
     }
 
     /// Checks Envoy's sizing rule: a whole number of points for the lightest server, and a total
