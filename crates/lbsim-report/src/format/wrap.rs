@@ -33,14 +33,19 @@ pub fn fit_lines(text: &str) -> String {
 }
 
 /// Breaks one line into lines of at most `width` columns, unless a single word is wider. An indented
-/// `lbsim` command gets backslashes, so that it can still be pasted into a shell.
+/// `lbsim` or `grep` command gets backslashes, so that it can still be pasted into a shell.
 pub fn break_line(line: &str, width: usize) -> Vec<String> {
     let text = line.trim_start_matches(' ');
     let indent = &line[..line.len() - text.len()];
     if style::width(line) <= width {
         return vec![line.to_owned()];
     }
-    let is_command = !indent.is_empty() && text.starts_with("lbsim ") && text.contains(" --");
+    let is_command = !indent.is_empty()
+        && match text.split_once(' ') {
+            Some(("lbsim", _)) => text.contains(" --"),
+            Some(("grep" | "zgrep", _)) => true,
+            _ => false,
+        };
     let (continuation, mut is_quoted) = (if is_command { " \\" } else { "" }, false);
     let width = width.saturating_sub(continuation.len());
     let words: Vec<&str> = if is_command {
@@ -93,6 +98,10 @@ mod tests {
         assert_eq!(
             break_line(" lbsim run --set 'a = 1'", 22),
             [" lbsim run --set \\", " 'a = 1'"]
+        );
+        assert_eq!(
+            break_line(" grep 'a b' log > out", 18),
+            [" grep 'a b' log \\", " > out"]
         );
     }
 

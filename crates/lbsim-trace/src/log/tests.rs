@@ -195,3 +195,16 @@ fn naming_the_time_is_recommended_only_for_tables_and_json() {
         assert_eq!(fix.contains("convert"), !can_name, "{text}");
     }
 }
+
+#[test]
+fn each_candidate_for_the_duration_has_its_rounded_median() {
+    let start = r#"192.0.2.7 - - [24/Nov/2026:10:00:00 +0000] "GET /a HTTP/1.1" 200 5000"#;
+    let lines = ["900000 0 999 1005", "7 0 999 1005", "31205 3 999 1005"];
+    let text = lines.map(|numbers| format!("{start} {numbers}")).join("\n");
+    let error = LogFormat::recognize(&text, &with_unit(None)).expect_err("four candidates");
+    let fix = error.fix().expect("a fix");
+    for (field, median) in [(4, "31,200"), (5, "0"), (6, "999"), (7, "1,010")] {
+        let option = format!("service_time={field}   (median about {median})");
+        assert!(fix.contains(&option), "{fix}");
+    }
+}
