@@ -86,7 +86,8 @@ pub enum NoteKind {
         needs_rule: bool,
         is_proxy: bool,
     },
-    /// Retries are stated, and requests waited or were rejected at a load balancer, where no retry applies.
+    /// Retries are stated, but none follows a rejection at a load balancer or a long wait there. A wait
+    /// counts only if attempts have a timeout, because real clients would not retry otherwise.
     AdmissionNotRetried,
     /// A heartbeat can be `age_ns` old when the next one arrives, which the failure timeout does not allow.
     ShortFailureTimeout { age_ns: Nanos },
@@ -399,7 +400,8 @@ fn check_retries(point: &Point) -> Vec<NoteKind> {
             },
         ),
         (
-            occurred(MetricId::QueuedTotal) || occurred(MetricId::Rejected),
+            occurred(MetricId::Rejected)
+                || retries.attempt_timeout_ns.is_some() && occurred(MetricId::QueuedTotal),
             NoteKind::AdmissionNotRetried,
         ),
     ])
