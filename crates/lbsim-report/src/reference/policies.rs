@@ -46,6 +46,8 @@ pub struct Paper {
     policy: String,
     /// The citation.
     pub source: String,
+    /// What the algorithm in lbsim was compared with: the paper, or only code or an abstract.
+    pub checked_against: String,
     /// The known differences between the algorithm in lbsim and in the source.
     pub deviations: Vec<String>,
 }
@@ -298,6 +300,7 @@ mod tests {
             let policy = policies.iter().find(|policy| policy.name == name);
             let text = policy.and_then(Policy::details).expect(name);
             assert!(text.contains(author) && text.contains(deviation), "{text}");
+            assert!(text.contains("Checked against"), "{text}");
         }
     }
 }

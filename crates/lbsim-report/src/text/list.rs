@@ -320,7 +320,11 @@ impl Listed for Policy {
                 self.typical_configuration.unwrap_or_default(),
             )
             .row("Note", self.note.unwrap_or_default())
-            .row("Source", self.paper.map_or("", |paper| &paper.source));
+            .row("Source", self.paper.map_or("", |paper| &paper.source))
+            .row(
+                "Checked against",
+                self.paper.map_or("", |paper| &paper.checked_against),
+            );
         let mut sections = vec![facts.to_string()];
         if let Some(paper) = self.paper {
             let heading = style::heading(Paper::DEVIATIONS_HEADING);

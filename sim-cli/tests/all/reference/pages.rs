@@ -175,6 +175,7 @@ pub fn policies() -> String {
         page += &paragraph(&algorithm.description);
         if let Some(paper) = algorithm.paper {
             page += &paragraph(&format!("Source: {}", paper.source));
+            page += &paragraph(&format!("Checked against: {}", paper.checked_against));
             page += &paragraph(&format!("{}:", reference::Paper::DEVIATIONS_HEADING));
             page += &paragraph(&format!("- {}", paper.deviations.join("\n- ")));
         }
