@@ -21,7 +21,7 @@ pub struct ClusterFrame {
     /// The first nodes, at most [`MAX_RECORDED_NODES`], at the end of the interval.
     pub nodes: Vec<NodeFrame>,
     /// A sample of the messages of the interval, in order of time. Attempts and failures can belong
-    /// to any node. The other kinds are those that one of `nodes` receives.
+    /// to any node. The other kinds belong to one of `nodes`, or to the registry.
     pub messages: Vec<Message>,
     /// The number of attempts for which one sampled attempt or failure stands, on average.
     pub attempts_per_message: u32,
@@ -56,23 +56,27 @@ pub struct ViewEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum BelievedStatus {
-    /// The server can get requests.
+    /// The server can get requests, and has room for another one.
     Up,
     /// Its heartbeats have timed out, it failed its health checks, it was ejected, a monitor
     /// reported it, or the policy has marked it as down.
     Down,
     /// It is unknown, draining, removed, or outside the subset of the node.
     Unused,
+    /// It is up, but its estimated load has reached its capacity, or the node has reached its limit
+    /// of requests to it.
+    Full,
 }
 
 /// One message between a node and a server, or between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Message {
-    /// When `node` sent the attempt, or received any other kind of message.
+    /// When `node` sent the attempt, or when any other kind of message arrived.
     pub at_ns: Nanos,
     /// What the message is.
     pub kind: MessageKind,
-    /// The node that sends an attempt, or receives any other kind of message.
+    /// The node that sends an attempt or a health check, or receives any other kind of message. It
+    /// is `u32::MAX` for a heartbeat that the registry receives.
     pub node: u32,
     /// The other end: a node for [`MessageKind::Gossip`] and [`MessageKind::DownReport`], and a
     /// server otherwise.
@@ -95,4 +99,6 @@ pub enum MessageKind {
     Gossip,
     /// A gossip message that reports a server as down.
     DownReport,
+    /// An active health check on its way to a server.
+    HealthCheck,
 }

@@ -329,7 +329,7 @@ impl NodeStep<'_> {
         let hash = mix(u64::from(node) << 32 | u64::from(attempt.number));
         let route = Channel::Requests.to_server(node, peer);
         if hash.is_multiple_of(one_in.into()) && !self.params.links().is_cut(route, at_ns) {
-            self.worker.sampled_attempts.push(Message {
+            self.worker.sampled_messages.push(Message {
                 at_ns,
                 kind,
                 node,
