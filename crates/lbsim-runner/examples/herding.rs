@@ -11,7 +11,7 @@ use lbsim_runner::files;
 use lbsim_runner::study::Study;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::MetricId;
-use sim_core::metrics::node_frame::MessageKind;
+use sim_core::metrics::node_frame::{BelievedStatus, MessageKind};
 use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::Frame;
 use sim_core::util::time::{MILLISECOND, Nanos};
@@ -34,27 +34,30 @@ const SERVERS_Y: f64 = 262.0;
 const QUEUE_HEIGHT: f64 = 135.0;
 
 /// The styles have no CSS variables, which librsvg draws in black.
-const START: &str = r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 820 366" role="img">
+const START: &str = r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 820 400" role="img">
 <title>Eight load balancers send the same requests to ten servers. With lowest_latency, long queues move from server to server. With adaptive, the load stays even.</title>
 <style>
 svg{font-size:15px;font-family:system-ui,-apple-system,"Segoe UI",Arial,sans-serif;color:#5f6268}
 .a{color:#D55E00}.b{color:#0072B2}text{fill:#5f6268}.ink{fill:#1d1e20}.middle{text-anchor:middle}
 .strong{fill:currentColor;font-size:20px;font-weight:700}.page{fill:#fbfaf8;stroke:#dddbd6}.box{fill:#fbfaf8;stroke:#5f6268}
-.load{stroke:currentColor;stroke-width:24}.view{stroke:#1d1e20;stroke-width:3}.heart{fill:#0f9272}
+.queued{stroke:currentColor;stroke-width:24}.serving{stroke:#c9c9c9;stroke-width:24}.a .serving{stroke:#f5cba7}.b .serving{stroke:#b5d5f3}
+.view{stroke:#1d1e20;stroke-width:3}.heart{fill:#6d45d9}
 .flow{stroke:currentColor;opacity:.6;stroke-linecap:round;stroke-dasharray:0 14;animation:flow .25s linear infinite}
 @keyframes flow{to{stroke-dashoffset:-14}}
 @media(prefers-color-scheme:dark){svg{color:#a2a6ad}.a{color:#ff8f3a}.b{color:#58a9f5}text{fill:#a2a6ad}.ink{fill:#ecebe7}
-.page{fill:#15171a;stroke:#34383e}.box{fill:#15171a;stroke:#a2a6ad}.view{stroke:#ecebe7}.heart{fill:#2fc49c}}
+.page{fill:#15171a;stroke:#34383e}.box{fill:#15171a;stroke:#a2a6ad}.view{stroke:#ecebe7}.heart{fill:#b09cff}
+.serving{stroke:#4d5158}.a .serving{stroke:#7a4a24}.b .serving{stroke:#28557f}}
 </style>
-<defs><path id="heart" d="M0 6C-11-1-5-10 0-3.5C5-10 11-1 0 6z"/></defs>
-<rect x=".5" y=".5" width="819" height="365" rx="10" class="page"/>
+<defs><path id="heart" d="M0 6C-11-1-5-10 0-3.5C5-10 11-1 0 6z"/><text id="full" class="ink middle">full</text></defs>
+<rect x=".5" y=".5" width="819" height="399" rx="10" class="page"/>
 "#;
 
-const LEGEND: &str = r##"<g transform="translate(25 348)">
+const LEGEND: &str = r##"<g transform="translate(25 358)">
 <path class="flow" stroke-width="4" d="M0-5h30"/><text x="38">requests</text>
-<path class="load" d="M138 2v-14"/><text x="158">server load</text>
-<path class="view" d="M268-5h28"/><text x="304">what load balancer 0 believes</text>
-<use class="heart" href="#heart" x="556" y="-5"/><text x="570">heartbeat, once per second</text>
+<path class="serving" d="M148 2v-14"/><text x="168">in service</text>
+<path class="queued" d="M282 2v-14"/><text x="302">queued</text>
+<use class="heart" href="#heart" x="408" y="-5"/><text x="422">heartbeat, once per second</text>
+<path class="view" d="M0 19h28"/><text x="38" y="24">the load in the view of LB 0, in which lowest_latency leaves out the queue</text>
 </g>
 </svg>
 "##;
@@ -76,23 +79,25 @@ fn main() -> Result<(), Box<dyn Error>> {
         };
         let run = simulate(study.first(), 0, options, &|_| {})?;
         let p99_ms = RunMetrics::from_result(study.first(), &run).value(MetricId::LatencyMsP99);
-        runs.push((run.frames[SHOWN].to_vec(), p99_ms.ok_or("no responses")?));
+        let p99_ms = p99_ms.ok_or("no responses")?;
+        let counts_queue = study.first().policy.counts_reported_queue();
+        runs.push((run.frames[SHOWN].to_vec(), p99_ms, counts_queue));
     }
     let servers = runs.iter().flat_map(|run| &run.0).flat_map(|f| &f.servers);
     let max_load = servers.map(|server| server.active + server.waiting).max();
     let request_height = QUEUE_HEIGHT / f64::from(max_load.unwrap_or(1));
 
     let mut svg = START.to_owned();
-    for (((policy, class, caption), (frames, p99_ms)), x) in PANELS.iter().zip(&runs).zip([25, 425])
-    {
+    for (((policy, class, caption), run), x) in PANELS.iter().zip(&runs).zip([25, 425]) {
+        let (frames, p99_ms, counts_queue) = run;
         writeln!(svg, r#"<g class="{class}" transform="translate({x})">"#)?;
         writeln!(svg, r#"<text class="strong" y="30">{policy}</text>"#)?;
         writeln!(svg, r#"<text y="50">{caption}</text>"#)?;
         draw_nodes(&mut svg, frames)?;
-        draw_servers(&mut svg, frames, request_height)?;
+        draw_servers(&mut svg, frames, request_height, *counts_queue)?;
         writeln!(
             svg,
-            r#"<text y="312">p99 latency <tspan class="strong">{:.1} s</tspan></text></g>"#,
+            r#"<text y="326">p99 latency <tspan class="strong">{:.1} s</tspan></text></g>"#,
             p99_ms / 1_000.0
         )?;
     }
@@ -159,30 +164,46 @@ fn draw_nodes(svg: &mut String, frames: &[Frame]) -> fmt::Result {
     Ok(())
 }
 
-/// Draws the load of each server, the load that node 0 believes, and the heartbeats.
-fn draw_servers(svg: &mut String, frames: &[Frame], request_height: f64) -> fmt::Result {
+/// Draws the requests in service and the queue of each server, the load that node 0 believes, and
+/// the heartbeats. Unless the view `counts_queue`, a server at its capacity is labeled "full".
+fn draw_servers(
+    svg: &mut String,
+    frames: &[Frame],
+    request_height: f64,
+    counts_queue: bool,
+) -> fmt::Result {
     let servers = frames[0].servers.len();
     let y = |load: u32| SERVERS_Y - (f64::from(load) * request_height).min(QUEUE_HEIGHT);
     for server in 0..servers {
         let x = center(server, servers);
-        let column = format!(r#"class="load" x1="{x}" x2="{x}" y1="{SERVERS_Y}""#);
+        let column = |class| format!(r#"class="{class}" x1="{x}" x2="{x}" y1="{SERVERS_Y}""#);
         let mark = format!(r#"class="ink" x="{}" width="30" height="3""#, x - 15.0);
         let heart = format!(
             r##"class="heart" href="#heart" x="{x}" y="{}""##,
-            SERVERS_Y + 15.0
+            SERVERS_Y + 30.0
         );
+        let believed = |frame: &Frame| frame.cluster.nodes[0].view[server];
         let elements = [
-            animated(("line", &column), "y2", frames, |frame| {
+            animated(("line", &column("queued")), "y2", frames, |frame| {
                 y(frame.servers[server].active + frame.servers[server].waiting)
             }),
+            animated(("line", &column("serving")), "y2", frames, |frame| {
+                y(frame.servers[server].active)
+            }),
             animated(("rect", &mark), "y", frames, |frame| {
-                y(frame.cluster.nodes[0].view[server].load) - 2.0
+                y(believed(frame).load) - 2.0
             }),
             animated(("use", &heart), "opacity", frames, |frame| {
                 count(frame, MessageKind::Heartbeat, server, |_| true).min(1.0)
             }),
         ];
         writeln!(svg, "{}", elements.concat())?;
+        if !counts_queue {
+            let label = format!(r##"href="#full" x="{x}" y="{}""##, SERVERS_Y + 17.0);
+            let opacity = |frame: &Frame| f64::from(believed(frame).status == BelievedStatus::Full);
+            let label = animated(("use", &label), "opacity", frames, opacity);
+            writeln!(svg, "{label}")?;
+        }
     }
     writeln!(
         svg,
