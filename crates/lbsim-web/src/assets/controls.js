@@ -19,12 +19,16 @@ const isSetPerPolicy =
   key =>
   ({ policy_settings: overrides }) =>
     key.split('.').reduce((table, part) => table?.[part], overrides) !== undefined;
-const SET_PER_POLICY = 'Set per policy in the scenario file.';
+const SET_PER_POLICY = 'Set per policy in the scenario file.',
+  NO_HEARTBEATS = 'The servers send no heartbeats here.';
+/** Returns the first side whose way of sharing state the page can change. */
+const sharingSide = () => animation.sides.find(side => side.sharing !== 'none');
 /**
  * The sliders. The first four are always visible. Each has:
  * - `values` and `format`: the positions and their labels
  * - `valueOn(side)`: the current value, or `null` if the slider does not apply
  * - `edits(value)`: the edits that set a new value for all sides
+ * - `title()`, optionally: a text that replaces the `label`
  * - `isFixed(side)` and `fixedReason`, optionally: whether the slider cannot affect a side, and why
  */
 const SLIDERS = [
@@ -54,12 +58,16 @@ const SLIDERS = [
   },
   {
     label: 'Heartbeat interval',
+    title: () => (sharingSide()?.sharing === 'health_checks' ? 'Health check interval' : null),
     values: niceNumbers(1, 5000),
     format: formatInterval,
-    valueOn: side => side.heartbeat_ms ?? Infinity,
-    edits: value => setEdit('heartbeat.interval', quote(`${value}ms`)),
-    isFixed: side => side.heartbeat_ms === null,
-    fixedReason: 'These policies do not use heartbeats.',
+    valueOn: side => side.interval?.ms ?? Infinity,
+    edits: value =>
+      [...new Set(animation.sides.flatMap(side => side.interval?.key ?? []))].flatMap(key =>
+        setEdit(key, quote(`${value}ms`)),
+      ),
+    isFixed: side => !side.interval,
+    fixedReason: NO_HEARTBEATS,
   },
   {
     label: 'Server slowdown',
@@ -130,12 +138,13 @@ function initSliders() {
 /** Updates the controls from the animation. A slider with a pending change keeps its position. */
 function showControls() {
   SLIDERS.forEach(
-    ({ label, values, format, valueOn, isFixed = () => false, fixedReason }, index) => {
+    ({ label, title, values, format, valueOn, isFixed = () => false, fixedReason }, index) => {
       const slider = $('#sliders').children[index],
         [, note, input] = slider.children,
         sideValues = animation.sides.map(valueOn);
       slider.hidden = sideValues[0] === null || sideValues[0] === undefined;
       if (slider.hidden || pendingChanges.has(label)) return;
+      slider.firstChild.textContent = input.ariaLabel = title?.() ?? label;
       const adjustable = sideValues.filter((_, side) => !isFixed(animation.sides[side]));
       input.disabled = !adjustable.length;
       // Show the largest value, so that moving the slider up lowers it on no side.
@@ -171,7 +180,7 @@ const SHARING = {
   subsets: 'Each load balancer uses a subset of the servers, and gets only their heartbeats.',
   monitors: 'Each server reports to a few monitors. Gossip carries only changes of status.',
   registry: 'A central registry gets the heartbeats, and pushes changes of status.',
-  health_checks: 'There are no heartbeats. Each load balancer checks every server.',
+  health_checks: 'Each load balancer checks whether the servers are up. No heartbeats report their load.',
 };
 
 function initSharing() {
@@ -190,9 +199,9 @@ function initSharing() {
 }
 
 function showSharing() {
-  const { sharing } = animation.sides.find(side => side.sharing !== 'none') ?? {};
+  const { sharing } = sharingSide() ?? {};
   let obstacle = '';
-  if (!sharing) obstacle = 'These policies do not use heartbeats.';
+  if (!sharing) obstacle = NO_HEARTBEATS;
   else if (animation.nodes < 2) obstacle = 'Sharing needs at least two load balancers.';
   for (const button of $('#sharing .choice').children)
     Object.assign(button, { disabled: Boolean(obstacle), ariaPressed: button.value === sharing });
@@ -289,6 +298,7 @@ function showMoment(animation, i) {
     end > first
       ? `In flight on ${describeTargets({ of: 'servers', ids: [[first, end - 1]] })}: ${counts.join(', ')}`
       : '';
+  shrinkToFit($('#there'));
 }
 
 /** Opens the dialog that changes or deletes a fault. */

@@ -23,7 +23,6 @@ const tableRow = (heading, ...cells) =>
     createElement('th', {}, ...withBreakPoints(heading)),
     ...cells.map(cell => createElement('td', {}, cell)),
   );
-const pluralize = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 const quote = text => `"${text}"`;
 const tomlDuration = time_s => quote(`${Math.round(time_s * 1000)}ms`);
 

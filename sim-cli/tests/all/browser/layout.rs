@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::{HANGS, LBSIM, SCENARIO, SWEEP, open};
+use super::{HANGS, LBSIM, SCENARIO, SWEEP, open, open_paused};
 use crate::chromium::{Browser, DRAWN, LAPTOP, PHONE};
 
 #[test]
@@ -54,6 +54,51 @@ fn the_labels_of_faults_and_the_counter_of_stuck_requests_are_not_cut_off() {
         assert_eq!(page.run(is_shown), true, "{size:?}");
     }
     assert_eq!(page.console, [""; 0]);
+}
+
+/// JavaScript that draws every second of the animation, and its end. It returns the elements that
+/// move, and the texts that do not fit into their place.
+const MOVED_OR_CUT: &str = "(() => {
+    const all = selector => [...document.querySelectorAll(selector)].filter(element => element.offsetWidth);
+    const places = new Map(), problems = new Set();
+    for (let t = 0.7; t < animation.duration_s + 1; t++) {
+        player.seek(t);
+        player.draw(0);
+        for (const element of all('.side canvas, .side dt, .view button, .transport button, .line, #compared, .more')) {
+            const place = JSON.stringify(box(element));
+            if ((places.get(element) ?? place) !== place) problems.add(`moves: ${element.outerHTML}`);
+            places.set(element, place);
+        }
+        for (const text of all('.sentence, .view, .key, .side header p, dl :is(.main, .stuck), #about, #there')) {
+            if (text.scrollWidth > text.clientWidth || text.scrollHeight > text.clientHeight + 1)
+                problems.add(`is cut: ${text.textContent}`);
+        }
+    }
+    return [...problems];
+})()";
+
+#[test]
+#[ignore = "needs chromium"]
+fn nothing_moves_or_is_cut_off_and_the_results_are_below_the_animation() {
+    // The last scenario has long verdicts.
+    let overloaded = "--servers 5 --rate 90% --fault crash --slo errors=0.5%,p99=50ms";
+    for arguments in ["fleet", "cluster", overloaded] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (_server, mut page) = open_paused(folder.path(), arguments);
+        page.wait("$('#results td')");
+        page.run("player.selectNode(1)");
+        for size in [[1440, 800], [1366, 650], PHONE] {
+            page.resize(size);
+            page.run(DRAWN);
+            assert_eq!(page.run(MOVED_OR_CUT), json!([]), "{arguments}, {size:?}");
+            if size != PHONE {
+                let is_below = "box($('#results')).top > box($('#animation')).bottom
+                    && box($('#results')).right <= box($('#animation')).right";
+                assert_eq!(page.run(is_below), true, "{arguments}, {size:?}");
+            }
+        }
+        assert_eq!(page.console, [""; 0]);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests the page of `lbsim ui` and HTML reports in a real Chromium.
 
 mod layout;
+mod picture;
 mod screenshot;
 mod site;
 
@@ -10,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::chromium::{Browser, PHONE, Process};
+use crate::chromium::{Browser, DRAWN, PHONE, Process};
 
 const LBSIM: &str = env!("CARGO_BIN_EXE_lbsim");
 const SCENARIO: &str = r#"
@@ -105,6 +106,17 @@ fn serve(page: &mut Browser, arguments: &[&Path]) -> Process {
     output.read_line(&mut url).expect("an address");
     page.call("Page.navigate", json!({ "url": url.trim() }));
     server
+}
+
+/// Starts `lbsim ui` with the arguments of a command line, and a browser whose animation has loaded
+/// and is paused.
+fn open_paused(folder: &Path, arguments: &str) -> (Process, Browser) {
+    let arguments: Vec<&Path> = arguments.split_whitespace().map(Path::new).collect();
+    let (server, mut page) = open(folder, &arguments);
+    page.wait("typeof animation === 'object' && animation.results && !isRequesting");
+    page.run("player.play(false)");
+    page.run(DRAWN);
+    (server, page)
 }
 
 #[test]
@@ -241,7 +253,7 @@ fn watch_gossip_and_change_the_cluster(page: &mut Browser) {
         page.wait(&format!(
             "animation.results && $('#sharing [aria-pressed=true]').value === '{sharing}'"
         ));
-        assert_eq!(page.run("animation.messageKinds.has(GOSSIP)"), has_gossip);
+        assert_eq!(page.run("animation.hasMessages(GOSSIP)"), has_gossip);
     }
     page.run("requestChange('nodes', () => ({ edits: setEdit('nodes.count', 30) }))");
     page.wait("$('.view').textContent.startsWith('8 of 30 load balancers')");

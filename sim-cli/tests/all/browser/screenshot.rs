@@ -6,30 +6,26 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 
-use super::{open, wait_for_sentence};
+use super::{open_paused, wait_for_sentence};
 use crate::chromium::DRAWN;
 
-/// The README's first question, on a fleet that is small enough to show each request.
-const CRASH: &str = "--servers 10 --rate 70% --service-time 100ms --balancers 4 --heartbeat 1s \
-    --policy least_connections,adaptive --fault crash(servers=3..4,at=5s,for=8s) --set duration=20s";
-
-/// A moment after the crash, and before the load balancers detect it.
-const MOMENT_S: f64 = 7.5;
+/// A moment at which gossip has told only some of the load balancers of the crash.
+const MOMENT_S: f64 = 2.5;
 
 /// The width and the height of the picture, in pixels.
-const SIZE: [u32; 2] = [1280, 900];
+const SIZE: [u32; 2] = [1280, 800];
 
 #[test]
 #[ignore = "needs chromium"]
-fn the_page_shows_a_crash() {
+fn the_tour_shows_a_crash_report_that_spreads() {
     let folder = tempfile::tempdir().expect("a folder");
-    let arguments: Vec<&Path> = CRASH.split_whitespace().map(Path::new).collect();
-    let (_server, mut page) = open(folder.path(), &arguments);
+    let (_server, mut page) = open_paused(folder.path(), "");
     page.resize(SIZE);
-    page.wait("typeof animation === 'object' && animation.results && $('#results td')");
+    page.run("$('#steps').children[4].click()");
+    page.wait("player.animation.name === 'crash-report' && player.animation.results");
     page.run(&format!("player.play(false); player.seek({MOMENT_S})"));
-    // The server, and the failed requests of each policy: many, then few.
-    wait_for_sentence(&mut page, &["3", r"\d{3}", r"\d{1,2}"]);
+    // The server, the failed requests, the server again, and the informed load balancers.
+    wait_for_sentence(&mut page, &["4", r"\d+", "4", "[2-6]", "8"]);
     page.run(DRAWN);
     assert_eq!(page.console, [""; 0]);
 

@@ -12,9 +12,11 @@ const SIGNIFICANT_DEVIATIONS = 3;
 const MAX_SMOOTH_SERVERS = 5000;
 /** The most crosses that rise from one node for the failed requests of one frame. */
 const MAX_FAILURE_MARKS = 8;
-/** The height of a row of fault labels above the timeline in rem, and the most rows with full labels. */
+/** The height of a row of fault labels below the timeline in rem, and the most rows with full labels. */
 const LANE_HEIGHT = 1.5,
   MAX_LANES = 8;
+/** The smallest size in pixels to which a text shrinks in order to fit. */
+const MIN_FONT_SIZE = 10;
 const SPEEDS = [0.1, 0.5, 1, 2, 10];
 const PLAY_ICON = 'M4 2l10 6-10 6z',
   PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
@@ -33,26 +35,29 @@ const COLORS = [
   'page',
   'ink',
   'soft',
+  'muted',
   'line',
   'faint',
   'raised',
   'red',
   'red-pale',
+  'control',
+  'control-pale',
   ...HUES.flatMap(hue => [hue, `${hue}-text`, `${hue}-pale`]),
 ];
 const PLAYER_HTML = `
   <p class="sentence">Simulating…</p>
   <div class="sides"></div>
   <div class="notes">
-    <p class="view"><span></span><button class="plain" hidden></button></p>
+    <p class="view"><button class="plain" hidden></button><span></span></p>
     <p class="key"></p>
   </div>
   <div class="transport">
     <button class="play"><svg viewBox="0 0 16 16" aria-hidden="true"><path/></svg></button>
     <button class="plain step" aria-label="Previous frame" title="Previous frame (,)">‹</button>
     <button class="plain step" aria-label="Next frame" title="Next frame (.)">›</button>
-    <span class="clock"></span>
     <div class="choice" role="group" aria-label="Speed"></div>
+    <span class="clock"></span>
   </div>
   <div class="line">
     <canvas aria-hidden="true"></canvas>
@@ -160,9 +165,10 @@ function decodeFrame(bytes, { servers, view_stride }) {
     [u16, u32] = [at => data.getUint16(at, true), at => data.getUint32(at, true)];
   const [p50, p99] = [4, 8].map(at => data.getFloat32(at, true)),
     [failed, ended, arrived, held, attemptsPerMessage] = [12, 16, 20, 24, 28].map(u32);
-  const open = new Uint16Array(servers).map((_, k) => u16(33 + 3 * k)),
-    state = new Uint8Array(servers).map((_, k) => bytes[35 + 3 * k]);
-  const nodesStart = 33 + 3 * servers,
+  const open = new Uint16Array(servers).map((_, k) => u16(33 + 5 * k)),
+    queued = new Uint16Array(servers).map((_, k) => u16(35 + 5 * k)),
+    state = new Uint8Array(servers).map((_, k) => bytes[37 + 5 * k]);
+  const nodesStart = 33 + 5 * servers,
     nodeSize = 11 + 3 * Math.ceil(servers / view_stride);
   const nodes = Array.from({ length: bytes[32] }, (_, node) => {
     const at = nodesStart + node * nodeSize;
@@ -192,6 +198,7 @@ function decodeFrame(bytes, { servers, view_stride }) {
     held,
     attemptsPerMessage,
     open,
+    queued,
     state,
     nodes,
     messages,
@@ -212,7 +219,7 @@ function decodeFrame(bytes, { servers, view_stride }) {
  * - `in_flight`, `held`: the open requests, and those of them that wait at load balancers
  * - `stuck`: the open requests that wait in vain because of a hang or a partition
  * - `shares`, `busy`: the utilization in the frame, and over the last second
- * - `longest`: the longest queue of a server
+ * - `longest`: the most requests that a server has beyond its busy workers
  */
 class AnimationData {
   constructor(header) {
@@ -236,6 +243,10 @@ class AnimationData {
         frames: [],
         hasGossip: ['gossip', 'monitors'].includes(side.sharing),
         maxDelay_s: 0,
+        /** The requests that were stuck in the latest frame of a hang or a partition. */
+        stuckAfterFault: 0,
+        /** The number of recorded messages so far, by their kind. */
+        messageCounts: MESSAGE_KINDS.map(() => 0),
         /** The failed requests so far of each recorded node, and then of all the others. */
         failedByNode: [],
         maxSlots: slots.reduce((max, count) => Math.max(max, count), 1),
@@ -267,8 +278,11 @@ class AnimationData {
     this.maxP99 = 0;
     this.maxErrorRate = 0;
     this.canGetStuck = this.events.some(swallowsRequests);
-    /** The kinds of the messages that have occurred. */
-    this.messageKinds = new Set();
+  }
+
+  /** Returns whether any side has had a message of this kind. */
+  hasMessages(kind) {
+    return this.sides.some(side => side.messageCounts[kind]);
   }
 
   /** Reads all frames, and then the `results` of all sides. */
@@ -290,7 +304,7 @@ class AnimationData {
     const i = this.framesLoaded,
       previous = i ? i - 1 : 0,
       secondAgo = i - Math.round(1 / this.step_s),
-      { failed, ended, arrived, open, state } = frame;
+      { failed, ended, arrived, open, queued, state } = frame;
     [side.p50[i], side.p99[i]] = [frame.p50, frame.p99];
     [side.failures[i], side.held[i]] = [failed, frame.held];
     side.failed[i] = side.failed[previous] + failed;
@@ -304,17 +318,21 @@ class AnimationData {
       hanging = 0;
     for (let k = 0; k < side.servers; k++) {
       if (state[k] !== ABSENT) slots += side.slots[k];
+      const busyWorkers = Math.min(open[k] - queued[k], side.slots[k]);
+      busy += busyWorkers;
       if (state[k] === HANGING) hanging += open[k];
-      busy += Math.min(open[k], side.slots[k]);
-      side.longest[i] = Math.max(side.longest[i], open[k] - side.slots[k]);
+      side.longest[i] = Math.max(side.longest[i], open[k] - busyWorkers);
     }
     this.maxWaiting = Math.max(this.maxWaiting, side.longest[i]);
-    side.stuck[i] = Math.min(side.in_flight[i], hanging || this.lostBacklog(side, i));
-    // A request counts from the moment that it is stuck, because its timeout may be minutes away.
-    // After the fault, `stuck` is only an estimate, whose noise would look like errors.
     const isSwallowing = this.events.some(
       event => swallowsRequests(event) && isActive(event, (i + 1) * this.step_s),
     );
+    // After the fault, a backlog with another cause must not count as stuck.
+    const lost = Math.min(this.lostBacklog(side, i), isSwallowing ? Infinity : side.stuckAfterFault);
+    side.stuck[i] = Math.min(side.in_flight[i], hanging || lost);
+    if (isSwallowing) side.stuckAfterFault = side.stuck[i];
+    // A request counts from the moment that it is stuck, because its timeout may be minutes away.
+    // After the fault, `stuck` is only an estimate, whose noise would look like errors.
     side.got_stuck[i] =
       side.got_stuck[previous] + (isSwallowing ? side.stuck[i] - side.stuck[previous] : 0);
     const inLastSecond = column => column[i] - (column[secondAgo] ?? 0),
@@ -327,11 +345,11 @@ class AnimationData {
     const lastSecond = side.shares.subarray(Math.max(0, secondAgo + 1), i + 1);
     side.busy[i] = sumOf(lastSecond) / lastSecond.length;
     for (const { kind, delay_s } of frame.messages()) {
-      this.messageKinds.add(kind);
+      side.messageCounts[kind]++;
       side.hasGossip ||= kind === GOSSIP;
       side.maxDelay_s = Math.max(side.maxDelay_s, delay_s);
     }
-    // Failed requests are drawn at the same scale as attempts, but the first one always is.
+    // Failed requests are sampled like the recorded attempts, but the first one is always drawn.
     const byNode = frame.nodes.map(node => node.failed),
       marks = count => Math.ceil(count / frame.attemptsPerMessage);
     frame.failureMarks = [...byNode, failed - sumOf(byNode)].map((count, node) => {
@@ -392,6 +410,14 @@ function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+/** Reduces the font size of an element with a fixed height until its text fits. */
+function shrinkToFit(element) {
+  element.style.fontSize = '';
+  let size = parseFloat(getComputedStyle(element).fontSize);
+  while (element.scrollHeight > element.clientHeight && size > MIN_FONT_SIZE)
+    element.style.fontSize = `${(size -= 0.5)}px`;
+}
+
 /** Shows `animation` at the simulated time `t`, in seconds. */
 class Player {
   constructor(element, options) {
@@ -425,7 +451,7 @@ class Player {
     this.parts = Object.fromEntries(names.map(name => [name, element.querySelector(`.${name}`)]));
     this.range = element.querySelector('input');
     this.range.oninput = () => this.seek(Number(this.range.value));
-    this.parts.view.lastChild.onclick = () => this.options.onCrashNode(this.selectedNode);
+    this.parts.view.firstChild.onclick = () => this.options.onCrashNode(this.selectedNode);
     this.parts.play.onclick = () => this.play(!this.isPlaying);
     element.querySelectorAll('.step').forEach((button, index) => {
       button.onclick = () => this.step(index ? 1 : -1);
@@ -501,6 +527,8 @@ class Player {
     const { sides } = this.parts,
       { onPolicy } = this.options;
     this.parts.key.className = `key ${this.animation.sides[0].hue}`;
+    this.element.classList.toggle('has-faults', this.animation.events.length > 0);
+    this.element.classList.toggle('has-stuck', this.animation.canGetStuck);
     while (sides.children.length > this.animation.sides.length) sides.lastChild.remove();
     while (sides.children.length < this.animation.sides.length) {
       const index = sides.children.length,
@@ -531,7 +559,7 @@ class Player {
     });
   }
 
-  /** Creates the labels of the faults above the timeline. */
+  /** Creates the labels of the faults below the timeline. */
   showEvents() {
     const { onFault } = this.options;
     this.parts.events.replaceChildren(
@@ -623,6 +651,8 @@ class Player {
     buttons.forEach((button, index) =>
       button.setAttribute('aria-pressed', SPEEDS[index] === speed),
     );
+    // The number of requests per dot depends on the speed.
+    this.requestDraw();
   }
 
   seek(t) {
@@ -706,6 +736,7 @@ class Player {
         convergence !== this.convergence;
     if (updatesText) {
       Object.assign(this, { lastTextUpdate: now, convergence });
+      this.element.classList.toggle('has-view', this.selectedNode !== null);
       this.showSentence(describeMoment(animation, i) + convergence);
       this.options.onFrame?.(animation, i);
     }
@@ -718,7 +749,11 @@ class Player {
       this.drawings = animation.sides.map((_, index) => this.drawSide(index, i, t, updatesText));
       this.drawnFrame = i;
     }
-    if (updatesText) this.showNotes(i);
+    if (updatesText) {
+      this.showNotes(i);
+      // These texts change during playback, which must not move the picture or the controls.
+      [parts.sentence, parts.view, parts.key].forEach(shrinkToFit);
+    }
     const progress =
       animation.framesLoaded < animation.frames
         ? `, ${Math.floor(animation.end_s)} s simulated`
@@ -742,8 +777,6 @@ class Player {
       const { labels, values, errorRate } = describeMetrics(animation, index, i);
       labels.forEach((label, k) => setText(element.querySelectorAll('dt')[k], label));
       element.querySelectorAll('dd').forEach((cell, k) => setText(cell, values[k]));
-      element.classList.toggle('has-errors', animation.maxErrorRate > 0 || animation.canGetStuck);
-      element.classList.toggle('has-stuck', animation.canGetStuck);
       element.querySelector('.errors').classList.toggle('alarm', errorRate > 0);
       element.querySelector('.stuck').classList.toggle('alarm', side.stuck[i] > 0);
       canvas.setAttribute('aria-label', describeCanvas(animation, side, i, this.selectedNode));
@@ -768,8 +801,8 @@ class Player {
   /** Shows the line about the selected load balancer, and the legend. */
   showNotes(i) {
     const { animation, selectedNode } = this,
-      { sides, messageKinds } = animation,
-      [text, crash] = this.parts.view.children;
+      { sides } = animation,
+      [crash, text] = this.parts.view.children;
     const partial = sides.find(side => side.nodes > side.frames[i].nodes.length),
       drawn =
         partial &&
@@ -779,21 +812,19 @@ class Player {
     crash.hidden = !this.options.onCrashNode || !sides[0].frames[i].nodes[selectedNode];
     crash.disabled = !sides[0].frames[i].nodes[selectedNode]?.isRunning;
 
-    /** Says what a mark stands for, given the number of requests per mark on each side. */
-    const requests = ([scale, ...others], state) => {
-      if (others.some(other => other !== scale)) return `requests ${state}`;
-      return `${formatCount(scale)} request${scale > 1 ? 's' : ''} ${state}`;
-    };
-    const perDot = sides.map(side => side.frames[i].attemptsPerMessage),
-      perSquare = this.drawings.flatMap(drawing => drawing.perSquare ?? []);
+    const perDot = requestsPerDot(animation, this.speed),
+      [{ perBlock }] = this.drawings,
+      hasFailures = sides.some(side => side.failed[animation.framesLoaded - 1]);
     const entries = [
-      ['dot', requests(perDot, 'sent'), true],
-      ['square pale', 'busy worker', perSquare.length],
-      ['square', requests(perSquare, 'queued'), perSquare.length && animation.maxWaiting],
-      ['cross', 'failure', sides.some(side => side.failed[animation.framesLoaded - 1]) || messageKinds.has(FAILURE)],
-      ['heart', 'heartbeat', messageKinds.has(HEARTBEAT)],
-      ['diamond', 'gossip', messageKinds.has(GOSSIP)],
-      ['alert', 'crash report', messageKinds.has(DOWN_REPORT)],
+      ['dot', `1 dot = ${pluralize(perDot, 'request')}`, true],
+      ['square pale', 'in service', true],
+      ['square', perBlock > 1 ? `1 block = ${formatCount(perBlock)} queued` : 'queued', true],
+      ['square full', 'looks full', this.drawings.some(drawing => drawing.hasFullBars)],
+      ['cross', 'failure', hasFailures || animation.hasMessages(FAILURE)],
+      ['heart', 'heartbeat', animation.hasMessages(HEARTBEAT)],
+      ['ring', 'health check', animation.hasMessages(HEALTH_CHECK)],
+      ['diamond', 'gossip', animation.hasMessages(GOSSIP)],
+      ['alert', 'crash report', animation.hasMessages(DOWN_REPORT)],
     ];
     const icon = name =>
       `<svg class="${name}" viewBox="-6 -6 12 12" aria-hidden="true"><path d="${SHAPES[name.split(' ')[0]]}"/></svg>`;

@@ -6,12 +6,28 @@
 'use strict';
 
 /** The kinds of messages in a frame. */
-const [ATTEMPT, FAILURE, HEARTBEAT, GOSSIP, DOWN_REPORT] = [0, 1, 2, 3, 4];
-/** What a node believes about a server. The other status is 0 for up. */
-const BELIEVED_DOWN = 1,
-  UNUSED = 2;
+const [ATTEMPT, FAILURE, HEARTBEAT, GOSSIP, DOWN_REPORT, HEALTH_CHECK] = [0, 1, 2, 3, 4, 5];
 /** The shortest time for which a message is visible, in seconds of the viewer's time. */
-const TRANSIT_S = 0.5;
+const SERVER_TRANSIT_S = 0.8,
+  NODE_TRANSIT_S = 0.5;
+/**
+ * For each kind of message, its `transit_s`, and the most `marks` that a side shows at once on
+ * average. With more, the eye cannot follow a single mark. Failures are sampled like attempts.
+ */
+const MESSAGE_KINDS = Object.assign([], {
+  [ATTEMPT]: { transit_s: SERVER_TRANSIT_S, marks: 12 },
+  [FAILURE]: { transit_s: SERVER_TRANSIT_S },
+  [HEARTBEAT]: { transit_s: SERVER_TRANSIT_S, marks: 10 },
+  [GOSSIP]: { transit_s: NODE_TRANSIT_S, marks: 10 },
+  [DOWN_REPORT]: { transit_s: NODE_TRANSIT_S, marks: Infinity },
+  [HEALTH_CHECK]: { transit_s: SERVER_TRANSIT_S, marks: 6 },
+});
+/** The `node` of a heartbeat that the registry receives. */
+const REGISTRY = 0xffff;
+/** What a node believes about a server. The other status is 0, for a server that has room. */
+const [BELIEVED_DOWN, UNUSED, FULL] = [1, 2, 3];
+/** The share of its time that a message takes to cross the lane above the queues. */
+const LANE_TIME = 0.7;
 /** The longest delay of a message that is drawn in full, in simulated seconds. */
 const MAX_DELAY_S = 5;
 /** More messages of one kind get fainter or smaller, so that the others stay visible. */
@@ -22,6 +38,7 @@ const SHAPES = {
   dot: 'M-3 0a3 3 0 106 0a3 3 0 10-6 0',
   cross: 'M-5-3.3L-3.3-5L0-1.7L3.3-5L5-3.3L1.7 0L5 3.3L3.3 5L0 1.7L-3.3 5L-5 3.3L-1.7 0z',
   heart: 'M0 4.5C-8-1-3.5-7.2 0-2.6C3.5-7.2 8-1 0 4.5z',
+  ring: 'M-4.5 0a4.5 4.5 0 109 0a4.5 4.5 0 10-9 0M-2.6 0a2.6 2.6 0 115.2 0a2.6 2.6 0 11-5.2 0',
   diamond: 'M0-4.5L4.5 0L0 4.5L-4.5 0z',
   alert: 'M0-5L5.5 4.5H-5.5zM-.7-1.6V1.4H.7V-1.6zM-.7 2.2V3.6H.7V2.2z',
   square: 'M-4-4h8v8h-8z',
@@ -37,67 +54,92 @@ function describeView({ sides }, i, node) {
   if (!side.frames[i].nodes[node].isRunning) return `${name} is not running, and has no view.`;
   const withNode = sides.filter(({ frames }) => frames[i].nodes[node]),
     ages = withNode.flatMap(({ frames }) => frames[i].nodes[node].age_ms ?? []);
-  if (withNode.every(side => side.heartbeat_ms === null))
-    return `${name} counts only the requests that it has sent.`;
-  if (!ages.length) return `${name} has no load reports.`;
+  if (!ages.length) return `${name} has no load reports, and counts only the requests that it has sent.`;
   const isPartial = withNode.some(({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing)),
     range = [Math.min(...ages), Math.max(...ages)].map(ms => formatDuration(+ms.toPrecision(1))),
     age = [...new Set(range)].join(' to ');
-  return `${name} has load reports${isPartial ? ' from some servers' : ''}, on average ${age} old.`;
+  const blind = withNode.find(side => !side.counts_queue);
+  return (
+    `${name} has load reports${isPartial ? ' from some servers' : ''}, on average ${age} old.` +
+    (blind ? ` ${blind.policy} ignores their queues.` : '')
+  );
 }
 
 /**
- * Returns a box for each recorded node, and one more for all the others. Above them is room for
- * gossip and failed requests.
+ * Returns the `boxes` of the recorded nodes, with one more for all the others, and the box of the
+ * `registry` if the side has one. Above them is room for gossip and failed requests.
  */
-function layoutNodes({ width, height, theme: { rem } }, side, i) {
+function layoutNodes({ width, theme: { rem } }, { sides }, side, i) {
   const recorded = side.frames[i].nodes.length,
     count = recorded + (side.nodes > recorded),
-    pitch = Math.min(width / count, rem * 12);
-  const boxWidth = Math.min(pitch - 3, rem * 7),
-    y = side.hasGossip ? clamp(rem * 2, height * 0.16, rem * 4) : rem * 1.3;
-  return Array.from({ length: count }, (_, node) => {
-    const center = width / 2 + (node - (count - 1) / 2) * pitch;
+    // The registry takes the place of two nodes.
+    places = count + (side.has_registry ? 2 : 0),
+    pitch = Math.min(width / places, rem * 12);
+  // All sides get the same room, because the scale of the queues depends on what is left.
+  const hasArcs = sides.some(side => side.hasGossip || side.has_registry),
+    y = hasArcs ? clamp(rem * 1.6, width * 0.07, rem * 4) : rem * 1.1;
+  const boxAt = (place, maxWidth) => {
+    const center = width / 2 + (place - (places - 1) / 2) * pitch,
+      boxWidth = Math.min(maxWidth - 3, rem * 7);
     return { x: center - boxWidth / 2, y, width: boxWidth, height: rem * 2, center };
-  });
+  };
+  return {
+    boxes: Array.from({ length: count }, (_, node) => boxAt(node, pitch)),
+    registry: side.has_registry && boxAt(count + 0.6, 1.8 * pitch),
+  };
+}
+
+/** The look of a box whose node or registry has crashed. */
+const CRASHED = { notes: ['✕ crashed', '✕'], edge: 'red', text: 'red', halo: 4 };
+
+/** Draws a box. `title` and `notes` are alternative texts, from long to short. */
+function drawBox(pen, { x, y, width, height, center }, look) {
+  const { title, notes = [], fill = 'raised', edge = 'soft', text = 'ink', halo } = look,
+    { rem } = pen.theme,
+    box = new Path2D();
+  box.roundRect(x + 0.5, y + 0.5, width - 1, height - 1, 5);
+  pen.fill(fill, box);
+  if (edge === 'red') pen.hatch(box);
+  pen.outline(edge, box);
+  const style = { align: 'center', fit: width - 4, halo, color: text };
+  pen.write(title, center, y + rem * (notes.length ? 0.88 : 1.3), { ...style, weight: 650 });
+  if (notes.length) pen.write(notes, center, y + rem * 1.7, { ...style, size: 0.72 });
+}
+
+/** Draws the registry and, while it is up, the paths on which it publishes changes of status. */
+function drawRegistry(pen, { events, step_s }, i, registry, boxes) {
+  const title = ['Registry'],
+    time_s = (i + 1) * step_s;
+  if (events.some(event => event.kind === 'registry_crash' && isActive(event, time_s)))
+    return drawBox(pen, registry, { title, ...CRASHED });
+  const arcs = new Path2D();
+  for (const box of boxes) addArc(pen, arcs, registry, box);
+  pen.context.setLineDash([3, 3]);
+  pen.outline('control', arcs, 1, 0.5);
+  pen.context.setLineDash([]);
+  drawBox(pen, registry, { title, edge: 'control', text: 'control' });
 }
 
 /** Draws the nodes. A node that believes servers to be down says so. */
 function drawNodes(pen, { events, step_s }, side, i, boxes, selectedNode) {
-  const { rem } = pen.theme,
-    { nodes } = side.frames[i],
+  const { nodes } = side.frames[i],
     joins = events.filter(event => event.kind === 'node_join' && event.from_s > i * step_s),
     notStarted = joins.flatMap(event => expandIds(event.ids));
-  boxes.forEach(({ x, y, width, height, center }, id) => {
+  boxes.forEach((box, id) => {
     const node = nodes[id],
       others = formatCount(side.nodes - nodes.length),
-      box = new Path2D();
-    const look = {
-      title: [nodeName(id), id],
-      notes: [],
-      fill: 'raised',
-      edge: 'soft',
-      text: 'ink',
-    };
+      look = { title: [nodeName(id), id] };
     if (!node)
       Object.assign(look, { title: [`${others} more`, `+${others}`], edge: 'line', text: 'soft' });
     else if (!node.isRunning && notStarted.includes(id))
       Object.assign(look, { notes: ['not started', 'off'], edge: 'line', text: 'soft' });
-    else if (!node.isRunning)
-      Object.assign(look, { notes: ['✕ crashed', '✕'], edge: 'red', text: 'red', halo: 4 });
+    else if (!node.isRunning) Object.assign(look, CRASHED);
     else {
       look.notes = describeBelievedDown(side, node);
-      if (node.believedDown) look.fill = 'd-pale';
+      if (node.believedDown) look.fill = 'control-pale';
       if (id === selectedNode) Object.assign(look, { fill: 'ink', text: 'page' });
     }
-    box.roundRect(x + 0.5, y + 0.5, width - 1, height - 1, 5);
-    pen.fill(look.fill, box);
-    if (look.edge === 'red') pen.hatch(box);
-    pen.outline(look.edge, box);
-    const style = { align: 'center', fit: width - 4, halo: look.halo, color: look.text },
-      hasNote = look.notes.length > 0;
-    pen.write(look.title, center, y + rem * (hasNote ? 0.88 : 1.3), { ...style, weight: 650 });
-    if (hasNote) pen.write(look.notes, center, y + rem * 1.7, { ...style, size: 0.72 });
+    drawBox(pen, box, look);
   });
 }
 
@@ -118,77 +160,110 @@ const weightOf = (count, bold) => clamp(0.3, Math.sqrt(bold / count), 1);
 /** Maps `n` to a number between 0 and 1 that looks random. It keeps marks from overlapping. */
 const pseudoRandom = n => Math.abs(Math.sin(n * 12.9898) * 43758.5453) % 1;
 
+/** Returns how many recorded messages of a kind are in transit on average, for each of its `marks`. */
+function messagesPerMark({ end_s }, { messageCounts }, kind, speed) {
+  const { transit_s, marks } = MESSAGE_KINDS[kind];
+  return ((messageCounts[kind] / end_s) * transit_s * speed) / marks;
+}
+
+/** Returns the number of attempts for which one dot stands, on all sides. */
+function requestsPerDot(animation, speed) {
+  const needed = animation.sides.map(side => {
+    const { attemptsPerMessage } = side.frames[0],
+      perMark = attemptsPerMessage * messagesPerMark(animation, side, ATTEMPT, speed);
+    return Math.max(attemptsPerMessage, roundUpNice(perMark));
+  });
+  return Math.max(...needed);
+}
+
 /**
- * Returns the messages that are in transit at time `t`, each with its `progress` from 0 to 1. A
- * message arrives when it takes effect. A failure leaves its server when the attempt has landed.
+ * Returns a sample of the messages that are in transit at time `t`, each with its `progress` from 0
+ * to 1. A message arrives when it takes effect. A failure leaves its server when the attempt has
+ * landed.
  */
-function messagesInTransit(animation, { frames, maxDelay_s }, t, speed) {
-  const transit_s = TRANSIT_S * speed,
-    longest_s = Math.max(transit_s, Math.min(maxDelay_s, MAX_DELAY_S)),
+function messagesInTransit(animation, side, t, speed) {
+  const { frames, maxDelay_s } = side,
+    longest_s = SERVER_TRANSIT_S * speed + Math.min(maxDelay_s, MAX_DELAY_S),
     last = animation.frame(t + longest_s) + 2,
     inTransit = [];
+  const drawnShares = MESSAGE_KINDS.map((_, kind) =>
+    kind === ATTEMPT || kind === FAILURE
+      ? frames[0].attemptsPerMessage / requestsPerDot(animation, speed)
+      : 1 / messagesPerMark(animation, side, kind, speed),
+  );
   for (let i = animation.frame(t - longest_s); i <= last && i < animation.framesLoaded; i++) {
-    // At a high speed, more time is on the screen at once.
-    if (i % Math.ceil(speed)) continue;
     frames[i].messages().forEach((message, nth) => {
-      const spread = pseudoRandom(i * 7 + nth),
-        delay_s = Math.min(message.delay_s, MAX_DELAY_S),
+      // The copies of a heartbeat are drawn together, or not at all.
+      const identity = message.kind === HEARTBEAT ? message.peer + message.time : nth;
+      if (pseudoRandom(i * 613 + identity + 1) >= drawnShares[message.kind]) return;
+      const delay_s = Math.min(message.delay_s, MAX_DELAY_S),
         // An attempt is recorded when it is sent, and any other message when it arrives.
         remaining_s = message.kind === ATTEMPT ? delay_s : 0,
         at_s = (i + message.time) * animation.step_s + remaining_s,
-        length_s = Math.max(transit_s + remaining_s, delay_s);
+        length_s = Math.max(MESSAGE_KINDS[message.kind].transit_s * speed + remaining_s, delay_s);
       const progress = (t - at_s) / length_s + (message.kind === FAILURE ? 0 : 1);
-      if (progress > 0 && progress < 1) inTransit.push({ ...message, i, spread, progress });
+      if (progress > 0 && progress < 1) inTransit.push({ ...message, progress });
     });
   }
   return inTransit;
 }
 
 /**
- * Draws the messages in transit. `serverPoint(k, i, spread)` returns where a message meets server
- * `k` in frame `i`.
+ * Draws the messages in transit. To keep clear of the queues, a message moves sideways only in the
+ * lane between the `boxes` and `laneBottom`. `serverPoint(k)` returns where it meets server `k`.
  */
-function drawMessages(pen, animation, index, boxes, serverPoint, { t, speed }) {
-  const side = animation.sides[index],
-    messages = messagesInTransit(animation, side, t, speed),
+function drawMessages(pen, animation, side, { boxes, registry, laneBottom, serverPoint }, { t, speed }) {
+  const messages = messagesInTransit(animation, side, t, speed),
     boxOf = node => boxes[Math.min(node, boxes.length - 1)],
     scale = pen.theme.rem / 15;
-  const pointOf = ({ kind, node, peer, i, spread }, progress) => {
-    const { center, y, height } = boxOf(node),
-      [x, top] = serverPoint(peer, i, kind === HEARTBEAT ? 0.5 : spread),
-      share = kind === ATTEMPT ? progress : 1 - progress;
-    return [center + (x - center) * share, y + height + (top - y - height) * share];
+  const pointOf = ({ kind, node, peer }, progress) => {
+    const { center, y, height } = kind === HEARTBEAT && node === REGISTRY ? registry : boxOf(node),
+      [x, top] = serverPoint(peer),
+      share = kind === ATTEMPT || kind === HEALTH_CHECK ? progress : 1 - progress;
+    if (share > LANE_TIME)
+      return [x, laneBottom + ((top - laneBottom) * (share - LANE_TIME)) / (1 - LANE_TIME)];
+    // The sideways movement slows down, so that the path has no corner.
+    const down = share / LANE_TIME;
+    return [x + (center - x) * (1 - down) ** 2, y + height + (laneBottom - y - height) * down];
   };
-  const ofKind = (...kinds) => messages.filter(({ kind }) => kinds.includes(kind));
+  const ofKind = kind => messages.filter(message => message.kind === kind),
+    pointsOf = kind => ofKind(kind).map(message => pointOf(message, message.progress));
+  const drawTrails = (kind, color) => {
+    const trails = new Path2D();
+    for (const message of ofKind(kind)) {
+      trails.moveTo(...pointOf(message, message.progress));
+      for (const lag of [0.04, 0.08, 0.12, 0.16])
+        trails.lineTo(...pointOf(message, Math.max(0, message.progress - lag)));
+    }
+    pen.outline(color, trails);
+  };
 
-  const trails = new Path2D();
-  for (const attempt of ofKind(ATTEMPT)) {
-    trails.moveTo(...pointOf(attempt, Math.max(0, attempt.progress - 0.14)));
-    trails.lineTo(...pointOf(attempt, attempt.progress));
-  }
-  const at = message => pointOf(message, message.progress);
-  pen.outline(`${side.hue}-pale`, trails);
-  pen.stamp('dot', side.hue, ofKind(ATTEMPT).map(at), 0.7 * scale);
-
-  const heartbeats = ofKind(HEARTBEAT),
-    weight = weightOf(heartbeats.length, MAX_BOLD_MESSAGES);
-  pen.stamp('heart', 'c', heartbeats.map(at), Math.max(0.7, weight) * scale, weight);
-  drawCrosses(pen, ofKind(FAILURE).map(at), 0.85 * scale);
-  drawGossip(pen, ofKind(GOSSIP), boxOf, { shape: 'diamond', color: 'd', size: 0.8 * scale });
+  drawTrails(ATTEMPT, `${side.hue}-pale`);
+  drawTrails(HEARTBEAT, 'control-pale');
+  drawTrails(HEALTH_CHECK, 'control-pale');
+  pen.stamp('dot', side.hue, pointsOf(ATTEMPT), 0.85 * scale);
+  pen.stamp('heart', 'control', pointsOf(HEARTBEAT), 0.85 * scale, 0.8);
+  pen.stamp('ring', 'control', pointsOf(HEALTH_CHECK), 0.8 * scale, 0.8);
+  drawCrosses(pen, pointsOf(FAILURE), 0.85 * scale);
+  drawGossip(pen, ofKind(GOSSIP), boxOf, { shape: 'diamond', color: 'control', size: 0.8 * scale });
   drawGossip(pen, ofKind(DOWN_REPORT), boxOf, { shape: 'alert', color: 'red', size: 1.7 * scale });
   drawFailedRequests(pen, animation, side, boxes, t, speed);
+}
+
+/** Adds an arc above two boxes to `path`. Returns a function from a progress to its point on the arc. */
+function addArc(pen, path, { center: from, y }, { center: to }) {
+  const rise = (y - 8) * (0.45 + 0.55 * Math.sqrt(Math.abs(to - from) / pen.width));
+  path.moveTo(from, y);
+  path.quadraticCurveTo((from + to) / 2, y - 2 * rise, to, y);
+  return progress => [from + (to - from) * progress, y - 4 * rise * progress * (1 - progress)];
 }
 
 /** Draws messages between nodes on arcs above them. */
 function drawGossip(pen, messages, boxOf, { shape, color, size }) {
   const arcs = new Path2D();
-  const points = messages.map(({ node, peer, progress }) => {
-    const [{ center: from, y }, { center: to }] = [peer, node].map(boxOf),
-      rise = (y - 8) * (0.45 + 0.55 * Math.sqrt(Math.abs(to - from) / pen.width));
-    arcs.moveTo(from, y);
-    arcs.quadraticCurveTo((from + to) / 2, y - 2 * rise, to, y);
-    return [from + (to - from) * progress, y - 4 * rise * progress * (1 - progress)];
-  });
+  const points = messages.map(({ node, peer, progress }) =>
+    addArc(pen, arcs, boxOf(peer), boxOf(node))(progress),
+  );
   const weight = weightOf(points.length, MAX_BOLD_MESSAGES);
   pen.outline(color, arcs, size, 0.35 * weight);
   pen.stamp(shape, color, points, size * Math.max(0.6, weight), weight);
@@ -196,7 +271,7 @@ function drawGossip(pen, messages, boxOf, { shape, color, size }) {
 
 /** Draws the requests that failed for their clients, as crosses that rise from their nodes. */
 function drawFailedRequests(pen, animation, { frames }, boxes, t, speed) {
-  const length_s = TRANSIT_S * speed,
+  const length_s = NODE_TRANSIT_S * speed,
     points = [];
   for (let i = animation.frame(t - length_s); i <= animation.frame(t); i++) {
     frames[i].failureMarks.forEach((count, node) => {
@@ -221,82 +296,118 @@ function drawCrosses(pen, points, size) {
   );
 }
 
-/** The height of the two rows of a view, and the width of their labels, in rem. */
-const VIEW_HEIGHT = 3,
+/** The height of the rows of a view, and the width of their labels, in rem. */
+const VIEW_HEIGHT = 3.9,
   VIEW_LABEL_WIDTH = 4.6;
 
 /**
- * Draws two rows at `top`: the requests at each server, and what a node believes. Both cells are
- * highlighted if the node is wrong about a failure, or if the load is off by a factor of two and by
+ * Returns what a node believes about the server at position `n` of its view. A view without queues
+ * says no more about a server at its capacity than that it `isFull`.
+ */
+const believedState = ({ counts_queue }, { load, status }, n) => ({
+  load: load(n),
+  isFull: !counts_queue && status(n) === FULL,
+  isDown: status(n) === BELIEVED_DOWN,
+  isUnused: status(n) === UNUSED,
+});
+
+/**
+ * Returns the `actual` and the `believed` state of each server in the view of a node. The view
+ * `isWrong` about a failure, or if the load that the policy counts is off by a factor of two and by
  * the server's whole capacity.
  */
-function drawView(pen, animation, index, i, node, top) {
-  const { rem } = pen.theme,
-    side = animation.sides[index],
-    { open, state, nodes } = side.frames[i],
-    { isRunning, load, status } = nodes[node];
-  const count = Math.ceil(side.servers / side.view_stride),
-    pitch = pen.width / count,
-    rowHeight = (rem * VIEW_HEIGHT) / 2 - 1,
+function compareView(animation, side, i, node) {
+  const { open, queued, state, nodes } = side.frames[i],
     failing = failingServers(animation, side, i);
-  const cells = Array.from({ length: count }, (_, n) => {
-    const k = n * side.view_stride;
-    return [
-      { load: open[k], isDown: failing.has(k), isUnused: state[k] === ABSENT },
-      { load: load(n), isDown: status(n) === BELIEVED_DOWN, isUnused: status(n) === UNUSED },
-    ];
+  return Array.from({ length: Math.ceil(side.servers / side.view_stride) }, (_, n) => {
+    const k = n * side.view_stride,
+      actual = {
+        inService: open[k] - queued[k],
+        queued: queued[k],
+        isDown: failing.has(k),
+        isUnused: state[k] === ABSENT,
+      },
+      believed = believedState(side, nodes[node], n);
+    const counted = side.counts_queue ? open[k] : actual.inService,
+      // The node's own requests can take the estimate of a full server beyond its capacity.
+      estimate = believed.isFull ? Math.min(believed.load, side.slots[k]) : believed.load,
+      tolerance = Math.max(side.slots[k], Math.min(counted, estimate)),
+      isFar = !actual.isDown && Math.abs(counted - estimate) >= tolerance;
+    const isWrong =
+      nodes[node].isRunning && !believed.isUnused && (actual.isDown !== believed.isDown || isFar);
+    return { actual, believed, isWrong };
   });
-  const maxLoad = Math.max(side.maxSlots, ...cells.flat().map(cell => cell.load)),
+}
+
+/**
+ * Draws rows at `top` that compare the requests at each server with what a node believes, and
+ * highlights where the node is wrong. If numbers do not fit, the rows have bars of up to `maxLoad`.
+ *
+ * Returns `hasFullBars`, as `drawFleet` does.
+ */
+function drawView(pen, animation, side, i, node, top, maxLoad) {
+  const { rem } = pen.theme,
+    cells = compareView(animation, side, i, node),
+    pitch = pen.width / cells.length,
     fitsNumbers = pitch > rem * 0.52 * String(Math.max(10, maxLoad)).length;
-  cells.forEach(([actual, believed], n) => {
-    const tolerance = Math.max(
-        side.slots[n * side.view_stride],
-        Math.min(actual.load, believed.load),
-      ),
-      isFar = !actual.isDown && Math.abs(actual.load - believed.load) >= tolerance,
-      isWrong = isRunning && !believed.isUnused && (actual.isDown !== believed.isDown || isFar);
+  const labels = [
+      ...(fitsNumbers ? [['Queued'], ['In service']] : [['Actual load', 'Actual']]),
+      [`${nodeName(node)} view`, 'View'],
+    ],
+    viewRow = labels.length - 1,
+    rowHeight = (rem * VIEW_HEIGHT - 2) / labels.length,
+    firstCounted = fitsNumbers && !side.counts_queue ? 1 : 0,
+    middleOf = row => top + (row + 0.5) * rowHeight;
+  cells.forEach(({ actual, believed, isWrong }, n) => {
+    const x = (n + 0.5) * pitch;
     if (isWrong) {
-      const frame = new Path2D();
-      frame.roundRect(
-        n * pitch + 1,
-        top,
-        Math.max(1, pitch - 2),
-        2 * rowHeight,
-        Math.min(4, pitch / 4),
-      );
-      pen.fill(actual.isDown === believed.isDown ? `${side.hue}-pale` : 'red-pale', frame, 0.7);
+      const frame = new Path2D(),
+        y = top + firstCounted * rowHeight;
+      frame.roundRect(n * pitch + 1, y, pitch - 2, (labels.length - firstCounted) * rowHeight, 4);
+      if (actual.isDown !== believed.isDown) pen.fill('red-pale', frame, 0.7);
+      // A bar would be invisible in front of its own color.
+      else if (fitsNumbers) pen.fill(`${side.hue}-pale`, frame, 0.7);
+      else pen.fill('line', frame, 0.7);
     }
-    (isRunning ? [actual, believed] : [actual]).forEach((cell, row) => {
-      const x = (n + 0.5) * pitch,
-        bottom = top + (row + 1) * rowHeight;
-      if (cell.isUnused) pen.bar('line', x - pitch / 4, bottom - rowHeight / 2, pitch / 2, 1);
-      else if (cell.isDown)
-        pen.stamp('cross', 'red', [[x, bottom - rowHeight / 2]], clamp(0.5, pitch / 11, 1.1));
-      else if (fitsNumbers)
-        pen.write(cell.load, x, bottom - rowHeight * 0.28, {
-          align: 'center',
-          color: 'ink',
-          size: pitch > rem * 2 ? 0.95 : 0.75,
-          weight: isWrong ? 700 : 400,
-        });
+    const write = (text, row) =>
+      pen.write(text, x, middleOf(row) + rem * 0.3, {
+        align: 'center',
+        color: row < firstCounted ? 'soft' : 'ink',
+        size: pitch > rem * 2 ? 0.9 : 0.75,
+        weight: isWrong && row >= firstCounted ? 700 : 400,
+        fit: pitch - 3,
+      });
+    const heightOf = load => Math.round((rowHeight - 3) * Math.min(1, load / maxLoad));
+    /** Draws the part of a bar between two loads. */
+    const bar = (color, from, to, row) => {
+      const y = Math.round(top + (row + 1) * rowHeight) - 1 - heightOf(to);
+      pen.bar(color, x - pitch * 0.35, y, pitch * 0.7, heightOf(to) - heightOf(from));
+    };
+    /** Marks a server that has no load to show, and returns whether it is one. */
+    const markUnavailable = ({ isUnused, isDown }, row) => {
+      if (isUnused) pen.bar('line', x - pitch / 4, middleOf(row), pitch / 2, 1);
+      else if (isDown) pen.stamp('cross', 'red', [[x, middleOf(row)]], clamp(0.5, pitch / 11, 1.1));
+      return isUnused || isDown;
+    };
+    if (!markUnavailable(actual, viewRow - 1)) {
+      if (fitsNumbers) [actual.queued, actual.inService].forEach(write);
       else {
-        const height = Math.max(1, ((rowHeight - 3) * cell.load) / maxLoad);
-        pen.bar(
-          row ? 'ink' : side.hue,
-          x - pitch * 0.35,
-          bottom - 1 - height,
-          pitch * 0.7,
-          height,
-        );
+        bar(`${side.hue}-pale`, 0, actual.inService, 0);
+        bar(side.hue, actual.inService, actual.inService + actual.queued, 0);
       }
-    });
+    }
+    if (!side.frames[i].nodes[node].isRunning || markUnavailable(believed, viewRow)) return;
+    if (fitsNumbers) write(believed.isFull ? 'full' : believed.load, viewRow);
+    else bar(believed.isFull ? 'ink' : 'muted', 0, believed.load, viewRow);
   });
-  pen.bar('line', -rem * VIEW_LABEL_WIDTH, top + rowHeight, pen.width + rem * VIEW_LABEL_WIDTH, 1);
-  [['Actual load', 'Actual'], [`${nodeName(node)} view`, 'View']].forEach((label, row) =>
-    pen.write(label, -rem * VIEW_LABEL_WIDTH, top + (row + 0.72) * rowHeight, {
+  const margin = rem * VIEW_LABEL_WIDTH;
+  pen.bar('line', -margin, top + viewRow * rowHeight, pen.width + margin, 1);
+  labels.forEach((label, row) =>
+    pen.write(label, -margin, middleOf(row) + rem * 0.3, {
       size: 0.78,
-      color: 'ink',
-      fit: rem * VIEW_LABEL_WIDTH - 2,
+      color: row < firstCounted ? 'soft' : 'ink',
+      fit: margin - 2,
     }),
   );
+  return { hasFullBars: !fitsNumbers && !side.counts_queue };
 }

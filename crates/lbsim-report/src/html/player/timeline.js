@@ -43,25 +43,25 @@ function timelineCharts(animation) {
 }
 
 /**
- * Draws the charts between the x coordinates `left` and `right`. Above them, a bar below the label
+ * Draws the charts between the x coordinates `left` and `right`. Below them, a bar above the label
  * of each fault shows how long it lasts. `lanes` has the row of each label.
  */
 function drawTimeline(pen, animation, t, left, right, lanes) {
   const { rem } = pen.theme,
-    belowLane = lane => rem * LANE_HEIGHT * (lane + 1),
-    top = belowLane(Math.max(-1, ...lanes)),
-    bottom = pen.height - rem * 1.5,
+    laneHeight = rem * LANE_HEIGHT,
+    lanesTop = pen.height - laneHeight * (Math.max(-1, ...lanes) + 1),
+    bottom = lanesTop - rem * 1.5,
     titleHeight = rem * 1.5;
   const x = time_s => left + ((right - left) * time_s) / animation.duration_s;
   animation.events.forEach((event, index) => {
     const from = x(event.from_s),
       width = Math.max(4, x(endOf(event, animation.duration_s)) - from);
-    pen.bar('faint', from, top, width, bottom - top);
-    if (index < lanes.length) pen.bar('soft', from, belowLane(lanes[index]) - 4, width - 1, 3);
+    pen.bar('faint', from, 0, width, bottom);
+    if (index < lanes.length) pen.bar('soft', from, lanesTop + laneHeight * lanes[index], width - 1, 3);
   });
   const charts = timelineCharts(animation),
-    unit = (bottom - top - charts.length * titleHeight) / sumOf(charts.map(chart => chart.share));
-  let baseline = top;
+    unit = (bottom - charts.length * titleHeight) / sumOf(charts.map(chart => chart.share));
+  let baseline = 0;
   for (const chart of charts) {
     pen.write(chart.title, left + 2, baseline + rem * 1.12, {
       weight: 650,
@@ -76,8 +76,8 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
   }
   const stride = roundUpNice((rem * 3.2 * animation.duration_s) / (right - left));
   for (let second = 0; second <= animation.duration_s; second += stride)
-    pen.write(`${second} s`, x(second), pen.height - rem * 0.3, { align: 'center', size: 0.8 });
-  pen.bar('ink', x(t) - 0.75, top, 1.5, bottom - top);
+    pen.write(`${second} s`, x(second), lanesTop - rem * 0.4, { align: 'center', size: 0.8 });
+  pen.bar('ink', x(t) - 0.75, 0, 1.5, bottom);
 }
 
 /** Draws the highest and the lowest mark of a scale, and those between them that fit. */
