@@ -11,7 +11,7 @@ use super::control_traffic::ControlTraffic;
 use super::events::{EventResult, PeriodResult};
 use super::node_frame::ClusterFrame;
 use crate::model::failure::{FailureKind, RequestOutcome};
-use crate::model::incident::IncidentResult;
+use crate::model::incident::{Baseline, IncidentResult};
 use crate::util::histogram::LatencyHistogram;
 use crate::util::packed_histogram::PackedHistogram;
 use crate::util::time::Nanos;
@@ -206,6 +206,8 @@ pub struct RunResult {
     pub periods: Vec<PeriodResult>,
     /// The measurements of [`crate::config::Scenario::incident`], if there is one.
     pub incident: Option<IncidentResult>,
+    /// The measurements of a run of [`crate::config::Scenario::without_faults`].
+    pub baseline: Option<Baseline>,
     /// The latencies of [`IncidentResult::during`].
     pub during_latency: PackedHistogram,
     /// The latencies of [`IncidentResult::afterward`].

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::config::{Incident, Scenario};
 use crate::model::failure::RequestOutcome;
-use crate::model::incident::SloLimit;
+use crate::model::incident::{Baseline, SloLimit, default_limit_ns};
 use crate::util::ids::ServerId;
 use crate::util::time::{MILLISECOND, Nanos};
 
@@ -42,6 +42,10 @@ pub(crate) struct ArrivalBins {
     pub(crate) limits: Vec<SloLimit>,
     /// The lowest baseline for the default limit on the p99. See [`Scenario::unqueued_p99_ns`].
     pub(crate) min_baseline_ns: Nanos,
+    /// See [`Scenario::baseline`].
+    pub(crate) baseline: Option<Baseline>,
+    /// Whether this run measures the baseline of another.
+    pub(crate) is_baseline: bool,
     /// Whether any clients wait for a response before they send their next request.
     pub(crate) has_closed_loop: bool,
     /// The start of the first fault that can meet requests in flight, or `Nanos::MAX`.
@@ -61,11 +65,46 @@ pub(crate) struct Bin {
     pub(crate) segment: usize,
     /// The number of [`ArrivalBins::timeline_edges_ns`] up to its start.
     pub(crate) timeline_edge: usize,
+    /// No latency up to this is too slow here. It is 0 unless a baseline gives the default limit.
+    pub(crate) min_limit_ns: Nanos,
 }
 
 impl ArrivalBins {
     /// Plans the bins. Returns `None` without faults.
     pub(crate) fn new(scenario: &Scenario) -> Option<Self> {
+        if !scenario.original_faults.is_empty() {
+            let mut original = scenario.clone();
+            original.faults = std::mem::take(&mut original.original_faults);
+            let mut bins = Self::plan(&original)?;
+            bins.is_baseline = true;
+            // The default limit follows from this run, so only a request that times out is too slow.
+            bins.set_default_limit(Nanos::MAX, |_| 0);
+            return Some(bins);
+        }
+        let mut bins = Self::plan(scenario)?;
+        if let Some(baseline) = &scenario.baseline
+            && let Some(median_ns) = baseline.median_p99_ns()
+        {
+            // The p99 of a part with few requests is often too low, so it can only raise the limit.
+            let lowest_ns = default_limit_ns(median_ns.max(bins.min_baseline_ns));
+            bins.set_default_limit(lowest_ns, |edge| default_limit_ns(baseline.p99_ns[edge]));
+        }
+        Some(bins)
+    }
+
+    /// Sets the default limit on the p99, if it applies. In each bin, it is the higher of `lowest_ns` and
+    /// what `limit_ns` returns for the [`Bin::timeline_edge`].
+    fn set_default_limit(&mut self, lowest_ns: Nanos, limit_ns: impl Fn(usize) -> Nanos) {
+        let mut limits = self.limits.iter_mut();
+        if let Some(limit) = limits.find(|limit| **limit == SloLimit::BaselineP99) {
+            *limit = SloLimit::percentile(0.99, lowest_ns);
+            for bin in &mut self.bins {
+                bin.min_limit_ns = limit_ns(bin.timeline_edge);
+            }
+        }
+    }
+
+    fn plan(scenario: &Scenario) -> Option<Self> {
         let period_starts_ns = scenario.period_starts_ns();
         if period_starts_ns.is_empty() {
             return None;
@@ -106,6 +145,7 @@ impl ArrivalBins {
         let bin = |&start_ns: &Nanos| Bin {
             segment: segment_starts_ns.partition_point(|&ns| ns <= start_ns) - 1,
             timeline_edge: timeline_edges_ns.partition_point(|&ns| ns <= start_ns),
+            min_limit_ns: 0,
         };
         Some(Self {
             bins: starts.iter().map(bin).collect(),
@@ -118,6 +158,8 @@ impl ArrivalBins {
             incident,
             limits: scenario.measured_limits.clone(),
             min_baseline_ns: scenario.unqueued_p99_ns().unwrap_or(0),
+            baseline: scenario.baseline.clone(),
+            is_baseline: false,
             has_closed_loop: scenario
                 .closed_loops()
                 .any(|closed_loop| closed_loop.is_some()),
