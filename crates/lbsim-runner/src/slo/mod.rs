@@ -22,7 +22,7 @@ use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
 use sim_core::util::statistics::Interval;
 
 use crate::results::Point;
-use crate::study::{Expectation, Study};
+use crate::study::{Comparison, Expectation, Study};
 
 /// The downtime that the default SLO allows. It is a convention: limits from 5 s to 20 s gave the same
 /// answers to 80 questions about capacity.
@@ -125,7 +125,7 @@ impl LimitKind {
             let bound = Expectation {
                 policy: None,
                 metric: id.name().to_owned(),
-                comparison: "<=",
+                comparison: Comparison::AtMost,
                 bound,
             };
             (id, Limit::Bound(bound))
@@ -267,7 +267,7 @@ impl Point {
         };
         let mut estimate = reading.estimate;
         estimate.is_lower_bound |= reading.is_censored() || self.counts_continuing_errors(bound);
-        let ends = if reading.no_response.is_some() && bound.comparison.starts_with('<') {
+        let ends = if reading.no_response.is_some() && bound.comparison.is_upper_bound() {
             [f64::INFINITY; 2]
         } else if evidence == Evidence::Mean {
             ends(estimate.without_half_width())
