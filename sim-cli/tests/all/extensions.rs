@@ -47,6 +47,19 @@ fn the_fleet_follows_the_traffic() {
 }
 
 #[test]
+fn the_baseline_of_changing_traffic_has_the_extension_too() {
+    let sandbox = create_sandbox();
+    let arguments = "sweep spike.toml --service-time 200ms --replications 1 --fault none,crash(at=9s) --warmup 3s \
+        --set workload.arrivals={ramp={from=\"100/s\",to=\"260/s\",over=\"20s\"}} --out out";
+    run_example("autoscaler", &sandbox, arguments, 0);
+    let [control, crash] = &sandbox.table("out/runs.csv")[..] else {
+        panic!("two runs");
+    };
+    assert!(number(control, "servers_started") > 0.0);
+    assert_eq!(crash["baseline_latency_ms_p99"], control["latency_ms_p99"]);
+}
+
+#[test]
 fn settings_are_listed_and_validated_like_other_keys() {
     let sandbox = create_sandbox();
     for (arguments, code, expected) in [

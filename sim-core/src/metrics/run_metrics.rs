@@ -17,6 +17,7 @@ use crate::util::statistics::pooled::PooledRuns;
 use crate::util::statistics::{
     CONFIDENCE, Interval, PairedDifference, mean_interval, paired_difference,
 };
+use crate::util::time::MILLISECOND;
 
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
 /// outcomes and latencies.
@@ -173,10 +174,19 @@ impl RunMetrics {
         }
     }
 
+    /// Returns the shortest latency of an unfinished request, in the simulation that `id` describes.
+    fn unfinished_ms(&self, id: MetricId) -> Option<f64> {
+        if id != MetricId::BaselineLatencyMsP99 {
+            return self.value(MetricId::UnfinishedMsMin);
+        }
+        let baseline = self.incident.as_ref()?.baseline.as_ref()?;
+        Some(baseline.unfinished_ns? as f64 / MILLISECOND as f64)
+    }
+
     /// Returns whether `value` is only a lower bound of the metric, because some requests were
     /// still in flight at the end of the run.
     fn is_lower_bound(&self, id: MetricId, value: f64) -> bool {
-        let Some(waited_ms) = self.value(MetricId::UnfinishedMsMin) else {
+        let Some(waited_ms) = self.unfinished_ms(id) else {
             return false;
         };
         if id == MetricId::LatencyMsMean {
@@ -337,6 +347,23 @@ mod tests {
         Arrived, InFlight, LatencyMsMean, LatencyMsP99, SuccessRate, UnfinishedMsMin,
     };
     use super::*;
+
+    #[test]
+    fn only_its_own_unfinished_requests_make_the_latency_of_the_baseline_a_lower_bound() {
+        for (unfinished_ms, expected) in [(None, false), (Some(50), true), (Some(51), false)] {
+            let mut incident = IncidentResult::default();
+            incident.baseline.get_or_insert_default().unfinished_ns =
+                unfinished_ms.map(|ms| ms * MILLISECOND);
+            let run = RunMetrics {
+                incident: Some(Arc::new(incident)),
+                ..RunMetrics::from_values([(UnfinishedMsMin, 1.0)])
+            };
+            assert_eq!(
+                run.is_lower_bound(MetricId::BaselineLatencyMsP99, 50.0),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn unfinished_requests_make_long_latencies_lower_bounds() {

@@ -206,8 +206,10 @@ pub struct RunResult {
     pub periods: Vec<PeriodResult>,
     /// The measurements of [`crate::config::Scenario::incident`], if there is one.
     pub incident: Option<IncidentResult>,
-    /// The measurements of a run of [`crate::config::Scenario::without_faults`].
+    /// The baseline that this run has measured for another. See [`crate::Options::baseline`].
     pub baseline: Option<Baseline>,
+    /// The latencies of [`IncidentResult::baseline`].
+    pub baseline_latency: PackedHistogram,
     /// The latencies of [`IncidentResult::during`].
     pub during_latency: PackedHistogram,
     /// The latencies of [`IncidentResult::afterward`].

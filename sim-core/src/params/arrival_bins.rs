@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::config::{Incident, Scenario};
 use crate::model::failure::RequestOutcome;
-use crate::model::incident::{Baseline, SloLimit, default_limit_ns};
+use crate::model::incident::{BaselineRole, SloLimit, default_limit_ns};
 use crate::util::ids::ServerId;
 use crate::util::time::{MILLISECOND, Nanos};
 
@@ -42,10 +42,8 @@ pub(crate) struct ArrivalBins {
     pub(crate) limits: Vec<SloLimit>,
     /// The lowest baseline for the default limit on the p99. See [`Scenario::unqueued_p99_ns`].
     pub(crate) min_baseline_ns: Nanos,
-    /// See [`Scenario::baseline`].
-    pub(crate) baseline: Option<Baseline>,
-    /// Whether this run measures the baseline of another.
-    pub(crate) is_baseline: bool,
+    /// Whether the run measures a baseline, or is compared with one.
+    pub(crate) baseline: BaselineRole,
     /// Whether any clients wait for a response before they send their next request.
     pub(crate) has_closed_loop: bool,
     /// The start of the first fault that can meet requests in flight, or `Nanos::MAX`.
@@ -70,26 +68,25 @@ pub(crate) struct Bin {
 }
 
 impl ArrivalBins {
-    /// Plans the bins. Returns `None` without faults.
-    pub(crate) fn new(scenario: &Scenario) -> Option<Self> {
-        if !scenario.original_faults.is_empty() {
-            let mut original = scenario.clone();
-            original.faults = std::mem::take(&mut original.original_faults);
-            let mut bins = Self::plan(&original)?;
-            bins.is_baseline = true;
+    /// Gives the run its role. These must be the bins of the scenario with all its faults, so that the
+    /// baseline and the incident count their requests alike.
+    pub(crate) fn with_baseline(mut self, role: BaselineRole) -> Self {
+        match &role {
+            BaselineRole::None => {}
             // The default limit follows from this run, so only a request that times out is too slow.
-            bins.set_default_limit(Nanos::MAX, |_| 0);
-            return Some(bins);
+            BaselineRole::Measure => self.set_default_limit(Nanos::MAX, |_| 0),
+            BaselineRole::CompareWith(baseline) => {
+                if let Some(median_ns) = baseline.median_p99_ns() {
+                    // The p99 of a period with few requests is often too low, so it can only raise the limit.
+                    let lowest_ns = default_limit_ns(median_ns.max(self.min_baseline_ns));
+                    self.set_default_limit(lowest_ns, |edge| {
+                        default_limit_ns(baseline.p99_ns[edge])
+                    });
+                }
+            }
         }
-        let mut bins = Self::plan(scenario)?;
-        if let Some(baseline) = &scenario.baseline
-            && let Some(median_ns) = baseline.median_p99_ns()
-        {
-            // The p99 of a part with few requests is often too low, so it can only raise the limit.
-            let lowest_ns = default_limit_ns(median_ns.max(bins.min_baseline_ns));
-            bins.set_default_limit(lowest_ns, |edge| default_limit_ns(baseline.p99_ns[edge]));
-        }
-        Some(bins)
+        self.baseline = role;
+        self
     }
 
     /// Sets the default limit on the p99, if it applies. In each bin, it is the higher of `lowest_ns` and
@@ -104,7 +101,8 @@ impl ArrivalBins {
         }
     }
 
-    fn plan(scenario: &Scenario) -> Option<Self> {
+    /// Plans the bins of a run that has no baseline. Returns `None` without faults.
+    pub(crate) fn new(scenario: &Scenario) -> Option<Self> {
         let period_starts_ns = scenario.period_starts_ns();
         if period_starts_ns.is_empty() {
             return None;
@@ -158,8 +156,7 @@ impl ArrivalBins {
             incident,
             limits: scenario.measured_limits.clone(),
             min_baseline_ns: scenario.unqueued_p99_ns().unwrap_or(0),
-            baseline: scenario.baseline.clone(),
-            is_baseline: false,
+            baseline: BaselineRole::None,
             has_closed_loop: scenario
                 .closed_loops()
                 .any(|closed_loop| closed_loop.is_some()),

@@ -12,8 +12,8 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, Origin};
 
-/// The input that a value came from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The input that a value came from. A greater input is applied later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceLayer {
     /// The scenario file.
     File,

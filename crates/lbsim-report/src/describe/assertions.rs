@@ -1,6 +1,7 @@
 //! Describes the results of the `[expect]` table.
 
 use lbsim_runner::censor::NoResponse;
+use sim_core::metrics::{MetricId, MetricRef};
 
 use crate::analysis::assertions::Assertion;
 use crate::format::{number, style};
@@ -14,15 +15,18 @@ pub fn describe(assertion: &Assertion) -> String {
         comparison,
         bound,
         mean,
-        is_growing,
+        is_worsening,
         no_response,
         pass,
     } = assertion;
     let mean = mean.map_or("unknown".to_owned(), number::plain);
+    let is_success_rate =
+        MetricRef::parse(metric).is_some_and(|metric| metric.id == MetricId::SuccessRate);
     let remark = match no_response {
         Some(NoResponse::MostFailed) => ", but most requests failed",
         Some(_) => ", which is the timeout",
-        None if *is_growing => " and still growing",
+        None if *is_worsening && is_success_rate => " and still falling",
+        None if *is_worsening => " and still growing",
         None => "",
     };
     let result = if *pass {

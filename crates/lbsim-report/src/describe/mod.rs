@@ -7,6 +7,7 @@ pub mod labels;
 pub mod notes;
 pub mod periods;
 pub mod scenario;
+pub mod slo;
 pub mod slow_runs;
 pub mod tables;
 pub mod trace;

@@ -15,8 +15,11 @@ pub fn warning(plan: &Plan) -> Option<String> {
         return None;
     }
     let scenarios = || plan.specs.iter().map(|spec| &*spec.scenario);
-    let work =
-        PeriodicWork::total_if_slow(scenarios().map(PeriodicWork::estimate), plan.replications)?;
+    let simulations = plan.specs.iter().flat_map(|spec| {
+        let count = spec.job.simulation_count() as usize;
+        std::iter::repeat_n(PeriodicWork::estimate(&spec.scenario), count)
+    });
+    let work = PeriodicWork::total_if_slow(simulations, plan.replications)?;
     let has_trace_end = |scenario: &Scenario| scenario.trace_end_ns().is_some();
     let mut remedies = vec![if scenarios().any(has_trace_end) {
         format!("Replay a part of the trace with `--set {TRACE_KEY}.window=FROM..TO`.")

@@ -8,6 +8,7 @@ use std::ops::Bound;
 use lbsim_runner::study::KEYS;
 use serde_json::{Map, Value, json};
 use sim_core::config::{BALANCER_KEYS, CustomPolicy};
+use sim_core::metrics::declared_metrics;
 use sim_core::settings::prelude::{Shape, join};
 
 use crate::reference::{self, Key, Policy, PolicyKind};
@@ -222,11 +223,18 @@ fn metrics() -> Value {
         let schema = json!({ "type": ["string", "number"], "description": metric.description });
         (metric.name.to_owned(), schema)
     });
+    let short_names = declared_metrics().flat_map(|metric| metric.id.short_names());
+    let short_names = format!("^({})$", short_names.collect::<Vec<_>>().join("|"));
     // The name of a policy or a request class can precede the metric, as a table or in a quoted key.
     json!({
         "type": "object",
         "properties": metrics.collect::<Map<_, _>>(),
-        "patternProperties": { "\\.": { "type": ["string", "number"] } },
+        "patternProperties": {
+            "\\.": { "type": ["string", "number"] },
+            short_names: { "type": ["string", "object"] },
+            // TOML reads `p99.9` as a table.
+            "^(latency_ms_)?p[0-9]+$": { "type": ["string", "number", "object"] },
+        },
         "additionalProperties": { "$ref": "#/definitions/metrics" },
     })
 }

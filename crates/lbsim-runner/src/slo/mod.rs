@@ -21,6 +21,7 @@ use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
 use sim_core::util::statistics::Interval;
 
+use crate::censor::Censor;
 use crate::results::Point;
 use crate::study::{Comparison, Expectation, Study};
 
@@ -71,7 +72,7 @@ pub enum Evidence {
 pub enum Limit {
     /// A bound on a metric, stated or by default.
     Bound(Expectation),
-    /// The p99 latency may be twice that before the fault.
+    /// The p99 latency may be twice that of the baseline, or else twice that before the fault.
     BaselineP99,
     /// The queues must not keep growing. It is unclear if the runs are too short.
     SteadyQueues,
@@ -139,6 +140,11 @@ impl LimitKind {
 }
 
 impl Study {
+    /// Returns whether the user has set an SLO: any limit other than `off`.
+    pub fn has_stated_slo(&self) -> bool {
+        self.slo.iter().any(|bound| !bound.is_off())
+    }
+
     /// Returns the SLO of the policy with this name.
     /// It has the stated limits that are not `off`, and the default of each kind that has none,
     /// unless its metric is `off`.
@@ -181,6 +187,25 @@ impl Study {
     }
 }
 
+/// How the limits apply to runs that have an incident.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IncidentRule {
+    /// The error rate and the latency must meet their limits only after the incident.
+    Afterward,
+    /// A fault never ends, so they must meet their limits over the whole run.
+    WholeRun,
+    /// The traffic changes. The limits apply to the whole run, but the default limit on the p99 and the
+    /// downtime are relative to a baseline.
+    Baseline,
+}
+
+impl IncidentRule {
+    /// Returns whether `limit` applies only after the incident.
+    pub fn applies_afterward(self, limit: &Limit) -> bool {
+        self == Self::Afterward && limit.measured().is_some()
+    }
+}
+
 /// The verdict on a point, and how it follows from the limits.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SloResult {
@@ -189,6 +214,8 @@ pub struct SloResult {
     /// The limits that were applied, each with its result. Without an incident, the downtime and
     /// [`Limit::BaselineP99`] have nothing to check.
     pub checks: Vec<(Limit, SloVerdict)>,
+    /// How the limits were applied, or `None` without an incident.
+    pub rule: Option<IncidentRule>,
     /// Whether some run could not apply [`Limit::BaselineP99`] to its fault, because too little time or
     /// too few responses precede that, or because all changes are in the warm-up.
     pub lacks_baseline: bool,
@@ -225,19 +252,31 @@ impl Point {
             verdict: verdicts.fold(SloVerdict::Met, SloVerdict::max),
             lacks_baseline: runs.iter().any(lacks_baseline),
             checks,
+            rule: self.incident_rule(),
         }
+    }
+
+    fn incident_rule(&self) -> Option<IncidentRule> {
+        let incident = self.incident()?;
+        Some(if incident.baseline.is_some() {
+            IncidentRule::Baseline
+        } else if incident.whole_run.is_some() {
+            IncidentRule::WholeRun
+        } else {
+            IncidentRule::Afterward
+        })
     }
 
     /// Returns the result of one limit, or `None` if it has nothing to check.
     fn check(&self, limit: &Limit, runs: &[&RunMetrics]) -> Option<SloVerdict> {
-        let has_afterward = self
-            .incident()
-            .is_some_and(|incident| incident.whole_run.is_none());
+        let is_afterward = self
+            .incident_rule()
+            .is_some_and(|rule| rule.applies_afterward(limit));
         let bound = match limit {
             Limit::SteadyQueues if queues_keep_growing(runs) => return Some(SloVerdict::Missed),
             Limit::SteadyQueues if self.too_short() => return Some(SloVerdict::Unclear),
             Limit::SteadyQueues => return Some(SloVerdict::Met),
-            Limit::Bound(bound) if !has_afterward || bound.limit().is_none() => bound,
+            Limit::Bound(bound) if !is_afterward => bound,
             Limit::Bound(_) | Limit::BaselineP99 => return self.check_excess(limit, runs),
         };
         if LimitKind::of(bound) == Some(LimitKind::Downtime) {
@@ -256,7 +295,8 @@ impl Point {
 
     /// Compares a metric with a bound, for both the SLO and `[expect]`.
     ///
-    /// A value that would grow in a longer run never meets an upper bound. A latency that stands for
+    /// A value that would grow in a longer run never meets an upper bound, and one that would fall never
+    /// meets a lower bound. A latency that stands for
     /// requests without a response misses every upper bound. If no run has a value, the result is unclear.
     pub fn check_bound(&self, bound: &Expectation, evidence: Evidence) -> SloVerdict {
         let Some(metric) = MetricRef::parse(&bound.metric) else {
@@ -269,6 +309,8 @@ impl Point {
         estimate.is_lower_bound |= reading.is_censored() || self.counts_continuing_errors(bound);
         let ends = if reading.no_response.is_some() && bound.comparison.is_upper_bound() {
             [f64::INFINITY; 2]
+        } else if reading.is_upper_bound {
+            [f64::NEG_INFINITY, estimate.mean]
         } else if evidence == Evidence::Mean {
             ends(estimate.without_half_width())
         } else if metric.id == MetricId::DowntimeS
@@ -282,10 +324,12 @@ impl Point {
     }
 
     /// Returns whether `bound` applies to the number of errors, and requests still fail after the incident
-    /// or under an endless fault. That number then depends on the duration, even if the service has recovered.
+    /// or under an endless fault. That number then depends on the duration, even if the service has recovered,
+    /// unless the run ends with its trace.
     pub fn counts_continuing_errors(&self, bound: &Expectation) -> bool {
         let mut incidents = self.run_metrics().filter_map(|run| run.incident.as_deref());
         MetricRef::parse(&bound.metric).is_some_and(|metric| metric.id == MetricId::Errors)
+            && !self.scenario.replays_whole_trace()
             && incidents.any(|incident| {
                 incident.afterward.failed > 0
                     || incident.has_endless_fault && incident.judged().failed > 0
@@ -298,7 +342,9 @@ impl Point {
         let index = measured
             .iter()
             .position(|other| Some(*other) == limit.measured())?;
-        let excess = judged_excess(runs, index)?;
+        let mut excess = judged_excess(runs, index)?;
+        excess.is_lower_bound = matches!(measured[index], SloLimit::Errors { .. })
+            && Censor::new(self).has_growing_errors();
         let mut incidents = runs.iter().filter_map(|run| run.incident.as_deref());
         Some(if incidents.any(|incident| incident.is_stuck) {
             SloVerdict::Missed

@@ -15,11 +15,11 @@ pub const COST_KEYS: [KeyColumn; 4] = [
     },
     KeyColumn {
         name: "requests",
-        meaning: "Simulated requests, including those of the warm-up and the drain; 0 if the run failed.",
+        meaning: "Simulated requests, including those of the warm-up, the drain and any baseline; 0 if the run failed.",
     },
     KeyColumn {
         name: "wall_s",
-        meaning: "Wall-clock time [s] to set up the run, simulate it and compute its metrics. It is not CPU time: \
+        meaning: "Wall-clock time [s] to set up the run, simulate it and any baseline, and compute its metrics. It is not CPU time: \
                   other runs and other programs make it longer.",
     },
     KeyColumn {

@@ -1,7 +1,7 @@
 //! The two resources of a server, workers and cores, and the throughput that each allows.
 
 use crate::config::traffic::requests;
-use crate::config::{FaultKind, RequestKind, Scenario, ServerGroup};
+use crate::config::{Arrivals, FaultKind, RequestKind, Scenario, ServerGroup};
 use crate::model::cpu::CpuParams;
 use crate::settings::prelude::*;
 use crate::util::time::Nanos;
@@ -107,6 +107,31 @@ impl Scenario {
         group.capacity(&self.requests, self.miss_ratio())
     }
 
+    /// Returns the share of the requests that must fail in a long run, because they exceed the capacity of
+    /// all servers together: 1 - capacity / load. A short run has fewer errors while its queues fill.
+    ///
+    /// Returns 0 if no such share is known: with faults, extensions or canceled attempts, and unless the
+    /// traffic is constant and open-loop.
+    pub fn unavoidable_error_rate(&self) -> f64 {
+        let (Arrivals::Poisson { rate } | Arrivals::Constant { rate }) = self.workload.arrivals
+        else {
+            return 0.0;
+        };
+        if self.has_any_faults()
+            || !self.extensions.is_empty()
+            || self.workload.attempts.can_cancel()
+            || self.closed_loops().any(|clients| clients.is_some())
+        {
+            return 0.0;
+        }
+        // Backup servers can take the excess, and a policy can have more cache hits than estimated.
+        let group_per_s = |group: &ServerGroup| {
+            f64::from(group.count) * group.capacity(&self.requests, 0.0).per_s()
+        };
+        let capacity_per_s: f64 = self.servers.iter().map(group_per_s).sum();
+        (1.0 - capacity_per_s / rate).max(0.0)
+    }
+
     /// Returns the number of concurrent requests that saturate one server in `group`. It is below
     /// `concurrency` if the CPU is the bottleneck.
     pub fn effective_concurrency(&self, group: &ServerGroup) -> u32 {
@@ -170,6 +195,34 @@ mod tests {
                 "{changes}"
             );
             assert!((scenario.arrivals_per_s() - 0.7 * per_s).abs() < 1e-6);
+        }
+    }
+
+    /// The ten servers serve 4,000 requests per second, and a backup server adds 2,000.
+    #[test]
+    fn the_load_beyond_the_capacity_of_all_servers_must_fail() {
+        let backup = "servers.1 = { count = 1, concurrency = 20, service_time.constant.mean = '10ms', priority = 1 }";
+        let ramp = "workload.arrivals = { ramp = { from = '8000/s', to = '9000/s', over = '1s' } }";
+        for (changes, expected) in [
+            ("seed = 1", 0.5),
+            (backup, 0.25),
+            ("workload.arrivals.poisson.rate = '3999/s'", 0.0),
+            (ramp, 0.0),
+            ("faults = [{ at = '1s', add = {} }]", 0.0),
+            ("workload.timeout = '1s'", 0.5),
+            (
+                "workload.timeout = '1s'\nworkload.cancel_on_timeout = true",
+                0.0,
+            ),
+        ] {
+            let keys = format!("workload.arrivals.poisson.rate = '8000/s'\n{changes}");
+            let keys = if changes.starts_with("workload.arrivals") {
+                changes
+            } else {
+                &keys
+            };
+            let actual = base_scenario_with(keys).unavoidable_error_rate();
+            assert!((actual - expected).abs() < 1e-9, "{changes}: {actual}");
         }
     }
 

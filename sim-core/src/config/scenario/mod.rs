@@ -8,7 +8,7 @@ use super::timing::UNKNOWN_DURATION_NS;
 use super::traffic::load::lookahead_ns;
 use super::*;
 use crate::messages::load_signal::SignalTrigger;
-use crate::model::incident::{Baseline, DEFAULT_MAX_ERROR_RATE, SloLimit};
+use crate::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
 use crate::policy::IdleServer;
 use crate::settings::checker::Limits;
 use crate::settings::prelude::*;
@@ -126,10 +126,6 @@ settings! {
         /// The limits against which an incident is measured. `lbsim-runner` derives them from the SLO.
         measured_limits: Vec<SloLimit> =
             vec![SloLimit::error_rate(DEFAULT_MAX_ERROR_RATE), SloLimit::BaselineP99], no_keys;
-        /// What [`Self::without_faults`] gave in the same replication. `lbsim-runner` sets it for each run.
-        baseline: Option<Baseline> = None, no_keys;
-        /// In the result of [`Self::without_faults`], all original faults. They only define the bins.
-        original_faults: Vec<Fault> = Vec::new(), no_keys;
         => Self::check;
     }
 }

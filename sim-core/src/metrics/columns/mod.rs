@@ -160,7 +160,34 @@ pub(super) fn find_custom_value(values: &[(String, u64)], name: &str) -> Option<
 /// The start of the name of a percentile of the latency.
 const PERCENTILE_PREFIX: &str = "latency_ms_p";
 
+/// The start of the name of a metric of the request latency. A user may leave it out.
+const LATENCY_PREFIX: &str = "latency_ms_";
+/// The endings of metric names that a user may leave out, in the order of preference. `control_bytes`
+/// is `control_bytes_per_s`.
+const OPTIONAL_ENDINGS: [&str; 7] = [
+    "_total", "_per_s", "_s", "_ms_mean", "_ms_p50", "_ms", "_mean",
+];
+
 impl MetricId {
+    /// Like [`Self::from_name`], but also accepts a short name such as `p99`, `downtime` or `control_bytes`.
+    pub fn from_short_name(name: &str) -> Option<Self> {
+        let endings = OPTIONAL_ENDINGS.map(|ending| format!("{name}{ending}"));
+        let mut longer = endings
+            .into_iter()
+            .chain([format!("{LATENCY_PREFIX}{name}")]);
+        Self::from_name(name).or_else(|| longer.find_map(|name| Self::from_name(&name)))
+    }
+
+    /// Lists the short names for which [`Self::from_short_name`] returns this metric.
+    pub fn short_names(self) -> impl Iterator<Item = &'static str> {
+        let name = self.name();
+        let stems = OPTIONAL_ENDINGS.map(|ending| name.strip_suffix(ending));
+        let names = stems.into_iter().chain([name.strip_prefix(LATENCY_PREFIX)]);
+        names
+            .flatten()
+            .filter(move |short| Self::from_short_name(short) == Some(self))
+    }
+
     /// Returns the metric with this name, which must not have a scope. Besides those in
     /// [`declared_metrics`], any percentile of the latency is a metric, such as `latency_ms_p95`.
     pub fn from_name(name: &str) -> Option<Self> {
@@ -196,15 +223,25 @@ impl MetricId {
         match self {
             Self::DuringLatencyMsP99 => Some(Self::DuringErrorRate),
             Self::AfterwardLatencyMsP99 => Some(Self::AfterwardErrorRate),
+            Self::BaselineLatencyMsP99 => Some(Self::BaselineErrorRate),
             _ => self.is_latency().then_some(Self::ErrorRate),
         }
     }
 
-    /// Returns whether the end of a run can make the value a lower bound.
+    /// Returns whether the end of a run can cut off the value, so that a longer run would give a worse one.
     pub fn can_be_censored(self) -> bool {
         self.error_rate_of_latency().is_some()
             || self.needs_steady_state()
-            || matches!(self, Self::Errors | Self::DowntimeS)
+            || self.counts_errors()
+            || matches!(self, Self::SuccessRate | Self::DowntimeS)
+    }
+
+    /// Returns whether this is the number or the share of the requests that fail up to the end of a run.
+    pub const fn counts_errors(self) -> bool {
+        matches!(
+            self,
+            Self::Errors | Self::ErrorRate | Self::AfterwardErrorRate
+        )
     }
 
     /// Returns the quantile of a metric that is a percentile, such as 0.99 for any p99.
@@ -236,6 +273,7 @@ impl MetricId {
             Self::DetectionMsP99 => (Distribution::Detection, 990_000),
             Self::DuringLatencyMsP99 => (Distribution::During, 990_000),
             Self::AfterwardLatencyMsP99 => (Distribution::Afterward, 990_000),
+            Self::BaselineLatencyMsP99 => (Distribution::Baseline, 990_000),
             Self::DiscoveryMsP99 => (Distribution::Discovery, 990_000),
             _ => return None,
         };
@@ -293,13 +331,26 @@ impl<'a> MetricRef<'a> {
     /// Parses a name that a user typed, such as `utilization` or `export.success_rate`. Returns
     /// `None` if there is no such metric. The scope is not checked.
     pub fn parse(name: &'a str) -> Option<Self> {
-        if let Some(id) = MetricId::from_name(name) {
+        Self::parse_with(name, MetricId::from_name)
+    }
+
+    /// Like [`Self::parse`], but also accepts a [short name](MetricId::from_short_name): `export.p99`.
+    pub fn parse_short(name: &'a str) -> Option<Self> {
+        Self::parse_with(name, MetricId::from_short_name)
+    }
+
+    /// Returns the name of the request kind that is measured, or `None` for all requests.
+    pub const fn scope(self) -> Option<&'a str> {
+        self.scope
+    }
+
+    fn parse_with(name: &'a str, find: fn(&str) -> Option<MetricId>) -> Option<Self> {
+        if let Some(id) = find(name) {
             return Some(id.into());
         }
         // Both a scope and a percentile can contain a dot.
-        name.match_indices('.').find_map(|(dot, _)| {
-            Some(MetricId::from_name(&name[dot + 1..])?.in_scope(&name[..dot]))
-        })
+        name.match_indices('.')
+            .find_map(|(dot, _)| Some(find(&name[dot + 1..])?.in_scope(&name[..dot])))
     }
 
     /// Returns the definition of the metric, named with its scope.

@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 
 use lbsim_runner::results::{Point, Results};
-use lbsim_runner::slo::{Limit, LimitKind, SloVerdict};
+use lbsim_runner::slo::{IncidentRule, Limit, LimitKind, SloVerdict};
 use lbsim_runner::sweep::changes::Changes;
 use lbsim_runner::sweep::effects::TraceMismatch;
 use lbsim_trace::{SkippedLines, Summary};
@@ -22,14 +22,10 @@ use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
 use super::report::{AFTERWARD, Report, Row};
+use super::verdict::{Doubt, find_doubt, is_at_capacity, suggest_longer_run, suggest_warmup_ns};
 
 /// Servers that all return errors at the same rate count as healthy below this rate.
 const MAX_HEALTHY_ERROR_RATE: f64 = 0.1;
-/// A run in which the service does not recover is repeated with this many times its duration, or at
-/// least the default.
-const LONGER_RUN_FACTOR: u64 = 3;
-/// This many times the runs halve the width of a confidence interval.
-const MORE_RUNS_FACTOR: usize = 4;
 /// Accepted values of `little_ratio`, whose ideal is 1. The range leaves room for chance and for
 /// effects at both ends of the measurement window.
 const LITTLE_RATIO_RANGE: RangeInclusive<f64> = 0.5..=1.5;
@@ -161,20 +157,17 @@ pub enum NoteKind {
     UndetectedFailures,
     /// There were ejections, although no fault makes one server worse than the others.
     HealthyEjections,
-    /// The SLO is missed even before the fault.
-    MissedBeforeFault,
+    /// The SLO is missed even before the fault or, if the runs have a baseline, without the fault.
+    MissedBeforeFault { has_baseline: bool },
     /// There were too few responses before the fault for a default limit on the p99.
     NoBaseline,
-    /// The service has not recovered, but may in a run of `duration_ns`. With `needs_loop`, the trace is too
-    /// short for such a run.
-    NotRecovered {
-        duration_ns: Nanos,
-        needs_loop: bool,
+    /// The service has not recovered, but may in a run of `duration_ns`.
+    NotRecovered { duration_ns: Nanos },
+    /// The verdict is unclear, because of this `doubt`.
+    Unclear {
+        #[serde(flatten)]
+        doubt: Doubt,
     },
-    /// The errors are within their limit so far, but requests still fail after the incident.
-    ErrorsContinue,
-    /// An interval includes its limit. This many `runs` would halve its width.
-    Unclear { runs: usize },
     /// The SLO has no limit on the latency, and the result rests on this point, whose p99 is `p99_ms`.
     UnlimitedLatency { p99_ms: f64 },
     /// The SLO states a limit on the downtime, but no point has one.
@@ -229,9 +222,8 @@ impl NoteKind {
         match self {
             Self::ZoneOverloaded { .. }
             | Self::TimerSetsLength { .. }
-            | Self::ErrorsContinue
             | Self::HealthyEjections
-            | Self::MissedBeforeFault
+            | Self::MissedBeforeFault { .. }
             | Self::NoBaseline
             | Self::UnlimitedLatency { .. }
             | Self::SingleReplay
@@ -610,18 +602,15 @@ fn check_runs(point: &Point, row: &Row, shown: &[&Metric]) -> Vec<NoteKind> {
     ]);
     // Longer runs would not change the verdict on a point that clearly misses its SLO.
     let is_decided = !point.study.slo.is_empty() && row.slo.verdict == SloVerdict::Missed;
-    // Closed-loop clients wait for their responses, so they cause no endless queue.
-    let is_overloaded = scenario.open_loop_per_s() >= Some(scenario.capacity_per_s());
     // The queue before a fault becomes the baseline of the incident, which can then meet its SLO.
-    if is_overloaded && (row.is_too_short() || point.incident().is_some()) {
+    if is_at_capacity(scenario) && (row.is_too_short() || point.incident().is_some()) {
         kinds.push(NoteKind::AtCapacity);
     } else if let Some(duration_ns) = row.suggested_duration_ns
         && !is_decided
     {
-        // The scenario may state a warm-up, which would not grow with the duration.
         kinds.push(NoteKind::TooShort {
             duration_ns,
-            warmup_ns: scenario.warmup_ns.max(duration_ns / 10),
+            warmup_ns: suggest_warmup_ns(scenario, duration_ns),
         });
     }
     kinds.extend(check_littles_law(point));
@@ -685,29 +674,23 @@ fn check_slo(point: &Point, index: usize, report: &Report) -> Vec<NoteKind> {
     if !report.depends_on_slo() || row.runs == row.failed_runs {
         return Vec::new();
     }
-    let is_missed_before = point.misses_slo_before_fault();
-    // More runs cannot settle a limit on errors that continue.
-    let (continuing, noisy): (Vec<_>, Vec<_>) = row.limits_with(SloVerdict::Unclear).partition(
-        |limit| matches!(limit, Limit::Bound(bound) if point.counts_continuing_errors(bound)),
-    );
-    let is_unclear = row.slo.verdict == SloVerdict::Unclear && !row.is_unrecovered();
-    let needs_more_runs = is_unclear && !noisy.is_empty() && !row.is_too_short();
+    let is_already_missed = point.misses_slo_without_incident();
+    let has_baseline = row.slo.rule == Some(IncidentRule::Baseline);
     let mut kinds = select([
-        (is_missed_before, NoteKind::MissedBeforeFault),
+        (
+            is_already_missed,
+            NoteKind::MissedBeforeFault { has_baseline },
+        ),
         (row.slo.lacks_baseline, NoteKind::NoBaseline),
-        (
-            is_unclear && !continuing.is_empty(),
-            NoteKind::ErrorsContinue,
-        ),
-        (
-            needs_more_runs && report.is_judged(),
-            NoteKind::Unclear {
-                runs: MORE_RUNS_FACTOR * row.runs,
-            },
-        ),
     ]);
-    if row.is_unrecovered() && !is_missed_before && point.is_steady() {
-        kinds.extend(suggest_longer_run(&point.scenario));
+    // A point that needs longer runs gets that advice whatever its verdict.
+    if let Some(duration_ns) = suggest_longer_run(point) {
+        kinds.push(NoteKind::NotRecovered { duration_ns });
+    } else if row.slo.verdict == SloVerdict::Unclear && !row.is_too_short() && report.is_judged() {
+        let doubts = row
+            .limits_with(SloVerdict::Unclear)
+            .map(|limit| find_doubt(point, row, limit));
+        kinds.extend(doubts.min().map(|doubt| NoteKind::Unclear { doubt }));
     }
     if report
         .capacity
@@ -723,25 +706,6 @@ fn check_slo(point: &Point, index: usize, report: &Report) -> Vec<NoteKind> {
     kinds
 }
 
-/// Suggests a longer run for a service that has not recovered, if that is likely to help. A run of the default
-/// length outlasts all timers, so a service that still suffers from a permanent fault rarely recovers later.
-fn suggest_longer_run(scenario: &Scenario) -> Option<NoteKind> {
-    let settled_ns = scenario.settled_duration_ns();
-    let has_permanent_fault = scenario.faults.iter().any(Fault::is_permanent);
-    if scenario.incident()?.has_endless_fault
-        || has_permanent_fault && scenario.duration_ns >= settled_ns
-    {
-        return None;
-    }
-    let duration_ns = settled_ns.max(scenario.duration_ns.saturating_mul(LONGER_RUN_FACTOR));
-    Some(NoteKind::NotRecovered {
-        duration_ns,
-        needs_loop: scenario
-            .trace_end_ns()
-            .is_some_and(|end_ns| end_ns < duration_ns),
-    })
-}
-
 /// Returns a note if the lower bounds of `metric` come from runs of different lengths.
 fn compare_lower_bounds(rows: &[Row], metric: &Metric) -> Option<NoteKind> {
     let is_bounded = |row: &&Row| {
@@ -750,7 +714,7 @@ fn compare_lower_bounds(rows: &[Row], metric: &Metric) -> Option<NoteKind> {
     };
     let durations_ns = rows
         .iter()
-        .filter(is_bounded)
+        .filter(|row| is_bounded(row) && !row.scenario.replays_whole_trace())
         .map(|row| row.scenario.duration_ns);
     let (shortest_ns, longest_ns) = (durations_ns.clone().min()?, durations_ns.max()?);
     (shortest_ns < longest_ns).then_some(NoteKind::UnequalLowerBounds {
@@ -826,7 +790,7 @@ fn check_all_points(points: &[Point], report: &Report) -> Vec<NoteKind> {
 /// Returns whether the value of `metric` in a row changes with the duration of its runs.
 fn depends_on_duration(metric: &Metric, row: &Row) -> bool {
     match metric.id {
-        _ if row.cell(metric).is_none() => false,
+        _ if row.cell(metric).is_none() || row.scenario.replays_whole_trace() => false,
         MetricId::Errors => row.downtime.is_none() && row.mean(metric) > Some(0.0),
         MetricId::DuringLatencyMsP99 | MetricId::DuringErrorRate => false,
         id if AFTERWARD.contains(&id) => false,

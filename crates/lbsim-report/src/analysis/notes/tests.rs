@@ -153,28 +153,6 @@ fn a_run_that_ends_before_its_trace_causes_a_warning() {
 }
 
 #[test]
-fn a_longer_run_is_suggested_if_the_faults_have_ended_or_the_run_is_short() {
-    let short_trace =
-        "workload.arrivals = { trace = { file = 'f', length = '20s' } }\nduration = '20s'";
-    // The default duration ends 27 s after the fault.
-    for (fault, more, expected) in [
-        ("at = '73s', crash = {}", "", None),
-        ("at = '74s', crash = {}", "", Some((300, false))),
-        ("at = '9s', for = '1s', crash = {}", "", Some((300, false))),
-        ("at = '9s', restart = {}", "", Some((300, false))),
-        ("at = '74s', flap = {}", "", None),
-        ("at = '9s', crash = {}", short_trace, Some((60, true))),
-    ] {
-        let point = point(&format!("faults = [{{ {fault} }}]\n{more}"), &[]);
-        let expected = expected.map(|(duration_s, needs_loop)| NoteKind::NotRecovered {
-            duration_ns: duration_s * SECOND,
-            needs_loop,
-        });
-        assert_eq!(suggest_longer_run(&point.scenario), expected, "{fault}");
-    }
-}
-
-#[test]
 fn littles_law_is_only_checked_with_enough_data() {
     for (ratio, requests, service_ms, [shed, canceled], warns) in [
         (0.5, 1000, 10.0, [0.0, 0.0], false),

@@ -1,0 +1,210 @@
+//! The limits of an SLO that fail a build, and what would settle an unclear verdict.
+
+use lbsim_runner::censor::Censor;
+use lbsim_runner::results::Point;
+use lbsim_runner::slo::{Limit, SloVerdict};
+use serde::Serialize;
+use sim_core::config::{Fault, Scenario};
+use sim_core::metrics::{Metric, MetricId, metric};
+use sim_core::util::time::Nanos;
+
+use super::report::{Cell, Row};
+
+/// A run in which the service does not recover is repeated with this many times its duration, or at
+/// least the default.
+const LONGER_RUN_FACTOR: u64 = 3;
+/// This many times the runs halve the width of a confidence interval.
+const MORE_RUNS_FACTOR: usize = 4;
+
+/// The reason why the result of a limit is unclear. Of two doubts, the lesser must be settled first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(tag = "cause", rename_all = "snake_case")]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Doubt {
+    /// The servers cannot keep up, so the value depends on the length of the run.
+    Overload,
+    /// A fault repeats until the run ends, so its harm grows with the length of the run.
+    EndlessFault,
+    /// The service has not recovered. It may in a run of `duration_ns`, if that is set.
+    NotRecovered { duration_ns: Option<Nanos> },
+    /// The number of errors is within its limit so far, but requests still fail after the incident.
+    ErrorsContinue,
+    /// A latency includes requests that got no response.
+    NoResponse,
+    /// No run has a value for the metric.
+    NoValue,
+    /// The runs are too short for their confidence intervals. These times may suffice.
+    TooShort {
+        duration_ns: Nanos,
+        warmup_ns: Nanos,
+    },
+    /// An interval includes its limit. This many `runs` would halve its width.
+    Noise { runs: usize },
+}
+
+/// A limit that a point does not meet, although the user has set an SLO.
+#[derive(Clone, Debug)]
+pub struct SloFailure {
+    /// The index of the point.
+    pub point: usize,
+    /// The limit.
+    pub limit: Limit,
+    /// Whether the limit is a default that the user has not replaced.
+    pub is_default: bool,
+    /// Whether the limit is missed or unclear.
+    pub verdict: SloVerdict,
+    /// Why the result is unclear. It is `None` if the point misses any limit, which settles its verdict.
+    pub doubt: Option<Doubt>,
+    /// The metric and the value to which the limit applies, if the results have them.
+    pub actual: Option<(&'static Metric, Cell)>,
+}
+
+/// Lists the limits that are missed or unclear, if the user has set an SLO for any of `points`. The
+/// remaining defaults then count too. `rows` has the row of each point.
+pub fn find_failures(points: &[Point], rows: &[Row]) -> Vec<SloFailure> {
+    if !points.iter().any(|point| point.study.has_stated_slo()) {
+        return Vec::new();
+    }
+    let mut failures = Vec::new();
+    for (index, (point, row)) in points.iter().zip(rows).enumerate() {
+        for (limit, verdict) in &row.slo.checks {
+            if *verdict == SloVerdict::Met {
+                continue;
+            }
+            let is_unclear = row.slo.verdict == SloVerdict::Unclear;
+            failures.push(SloFailure {
+                point: index,
+                limit: limit.clone(),
+                is_default: !matches!(limit, Limit::Bound(bound) if point.study.slo.contains(bound)),
+                verdict: *verdict,
+                doubt: is_unclear.then(|| find_doubt(point, row, limit)),
+                actual: find_judged_metric(row, limit).and_then(|metric| Some((metric, Cell::new(point, metric)?))),
+            });
+        }
+    }
+    failures
+}
+
+/// Returns the metric to which `limit` applies in a row, or `None` if no metric has that value.
+fn find_judged_metric(row: &Row, limit: &Limit) -> Option<&'static Metric> {
+    let named = metric(limit.name())?;
+    if !row
+        .slo
+        .rule
+        .is_some_and(|rule| rule.applies_afterward(limit))
+    {
+        return Some(named);
+    }
+    match named.id {
+        MetricId::ErrorRate => Some(MetricId::AfterwardErrorRate.metric()),
+        MetricId::LatencyMsP99 => Some(MetricId::AfterwardLatencyMsP99.metric()),
+        _ => None,
+    }
+}
+
+/// Returns why the result of `limit` is unclear for a point and its `row`.
+pub(super) fn find_doubt(point: &Point, row: &Row, limit: &Limit) -> Doubt {
+    let is_overloaded = Censor::new(point).has_growing_errors() || !point.is_steady();
+    let has_endless_fault = point
+        .incident()
+        .is_some_and(|incident| incident.has_endless_fault);
+    if let Limit::Bound(bound) = limit
+        && let Some(metric) = find_judged_metric(row, limit)
+    {
+        let Some(reading) = point.read(metric) else {
+            return Doubt::NoValue;
+        };
+        let grows_until_recovery = matches!(metric.id, MetricId::Errors | MetricId::DowntimeS);
+        if reading.is_censored() || point.counts_continuing_errors(bound) {
+            return if is_overloaded {
+                Doubt::Overload
+            } else if !grows_until_recovery {
+                Doubt::NoResponse
+            } else if has_endless_fault {
+                Doubt::EndlessFault
+            } else if reading.is_censored() {
+                let duration_ns = suggest_longer_run(point);
+                Doubt::NotRecovered { duration_ns }
+            } else {
+                Doubt::ErrorsContinue
+            };
+        }
+    }
+    match row.suggested_duration_ns {
+        Some(_) if is_at_capacity(&point.scenario) => Doubt::Overload,
+        Some(duration_ns) => Doubt::TooShort {
+            duration_ns,
+            warmup_ns: suggest_warmup_ns(&point.scenario, duration_ns),
+        },
+        None if is_overloaded => Doubt::Overload,
+        None => Doubt::Noise {
+            runs: MORE_RUNS_FACTOR * row.runs,
+        },
+    }
+}
+
+/// Returns whether the mean load is at least the capacity. Closed-loop clients do not count: they wait for
+/// their responses, so they cause no endless queue.
+pub(super) fn is_at_capacity(scenario: &Scenario) -> bool {
+    scenario.open_loop_per_s() >= Some(scenario.capacity_per_s())
+}
+
+/// Suggests the warm-up for a longer run. The scenario may state one, which would not grow with the duration.
+pub(super) fn suggest_warmup_ns(scenario: &Scenario, duration_ns: Nanos) -> Nanos {
+    scenario.warmup_ns.max(duration_ns / 10)
+}
+
+/// Suggests the duration of a longer run for a service that has not recovered, if that is likely to help, as
+/// it does after a retry storm.
+pub(super) fn suggest_longer_run(point: &Point) -> Option<Nanos> {
+    if !point.downtime()?.is_censored() || !point.is_steady() || point.misses_slo_without_incident()
+    {
+        return None;
+    }
+    find_longer_duration_ns(&point.scenario)
+}
+
+/// Returns a duration in which the service may recover later. That needs steady traffic below the capacity.
+/// A run of the default length outlasts all timers, so a service that still suffers from a permanent fault
+/// rarely recovers later.
+fn find_longer_duration_ns(scenario: &Scenario) -> Option<Nanos> {
+    let settled_ns = scenario.settled_duration_ns();
+    let has_permanent_fault = scenario.faults.iter().any(Fault::is_permanent);
+    if scenario.incident()?.changes_forever
+        || is_at_capacity(scenario)
+        || has_permanent_fault && scenario.duration_ns >= settled_ns
+    {
+        return None;
+    }
+    Some(settled_ns.max(scenario.duration_ns.saturating_mul(LONGER_RUN_FACTOR)))
+}
+
+#[cfg(test)]
+mod tests {
+    use sim_core::util::time::SECOND;
+
+    use super::*;
+    use crate::analysis::test_points::scenario;
+
+    #[test]
+    fn a_longer_run_is_suggested_for_steady_traffic_if_the_faults_have_ended_or_the_run_is_short() {
+        let trace =
+            "workload.arrivals = { trace = { file = 'f', length = '20s' } }\nduration = '20s'";
+        let ended = "at = '9s', for = '1s', crash = {}";
+        // The default duration ends 27 s after the fault.
+        for (fault, more, expected_s) in [
+            ("at = '73s', crash = {}", "", None),
+            ("at = '74s', crash = {}", "", Some(300)),
+            (ended, "", Some(300)),
+            ("at = '9s', restart = {}", "", Some(300)),
+            ("at = '74s', flap = {}", "", None),
+            (ended, trace, None),
+            (ended, "workload.arrivals.poisson.rate = '99%'", Some(300)),
+            (ended, "workload.arrivals.poisson.rate = '100%'", None),
+        ] {
+            let study = scenario(&format!("faults = [{{ {fault} }}]\n{more}"));
+            let duration_s = find_longer_duration_ns(study.first()).map(|ns| ns / SECOND);
+            assert_eq!(duration_s, expected_s, "{fault} {more}");
+        }
+    }
+}

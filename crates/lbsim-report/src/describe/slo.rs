@@ -1,0 +1,180 @@
+//! Describes the limits of the SLO, and the limits that fail a build.
+
+use lbsim_runner::slo::{IncidentRule, Limit, LimitKind};
+use sim_core::metrics::metric;
+use sim_core::model::incident::DEFAULT_MAX_P99_FACTOR;
+use sim_core::settings::units::format_duration;
+use sim_core::util::format::unique;
+
+use super::labels;
+use crate::analysis::report::{Report, Row};
+use crate::analysis::verdict::{Doubt, SloFailure};
+use crate::format::facts::Facts;
+use crate::format::{join_truncated, metrics, number, style};
+
+/// Says when a limit applies that the service may exceed during its downtime.
+const AFTERWARD: &str = "after the incident";
+
+/// Lists the limits that were applied, in one line for each distinct SLO. There are none if nothing that is
+/// shown depends on them.
+pub fn describe_slo(report: &Report) -> Vec<String> {
+    if !report.depends_on_slo() {
+        return Vec::new();
+    }
+    // A point without an incident shares the line of the first point that has one.
+    let first_rule = report.rows.iter().find_map(|row| row.slo.rule);
+    let identify = |row: &Row| {
+        let limits = row.study.slo_limits_for(row.scenario.policy.name());
+        (limits, row.slo.rule.or(first_rule))
+    };
+    let slos: Vec<_> = report.rows.iter().map(identify).collect();
+    let describe = |slo: &(Vec<Limit>, Option<IncidentRule>)| {
+        let points: Vec<usize> = (0..slos.len())
+            .filter(|point| slos[*point] == *slo)
+            .collect();
+        let results = || points.iter().map(|point| &report.rows[*point].slo);
+        let is_applied = |limit: &&Limit| {
+            let mut checks = results().flat_map(|result| &result.checks);
+            checks.any(|(checked, _)| checked == *limit)
+        };
+        let rule = results().find_map(|result| result.rule);
+        let text = list_limits(slo.0.iter().filter(is_applied), rule);
+        match &labels::points(report, &points)[..] {
+            [] => format!("SLO: {text}"),
+            names => format!("SLO for {}: {text}", join_truncated(names)),
+        }
+    };
+    unique(slos.iter()).into_iter().map(describe).collect()
+}
+
+/// Lists the limits on the whole run, and then those that apply only after the incident.
+fn list_limits<'l>(limits: impl Iterator<Item = &'l Limit>, rule: Option<IncidentRule>) -> String {
+    let (afterward, others): (Vec<_>, Vec<_>) =
+        limits.partition(|limit| rule.is_some_and(|rule| rule.applies_afterward(limit)));
+    let list = |limits: &[&Limit]| {
+        let texts: Vec<_> = limits
+            .iter()
+            .map(|limit| describe_limit(limit, rule))
+            .collect();
+        texts.join(", ")
+    };
+    if afterward.is_empty() {
+        list(&others)
+    } else {
+        format!("{}; {AFTERWARD}: {}", list(&others), list(&afterward))
+    }
+}
+
+fn describe_limit(limit: &Limit, rule: Option<IncidentRule>) -> String {
+    let has_baseline = rule == Some(IncidentRule::Baseline);
+    match limit {
+        Limit::Bound(bound) => {
+            let metric = metric(&bound.metric).expect("a valid scenario names only metrics");
+            let value = metrics::format_with_unit(metric, bound.bound);
+            let is_added = has_baseline && LimitKind::of(bound) == Some(LimitKind::Downtime);
+            let remark = if is_added { " added by the fault" } else { "" };
+            format!("{}{remark} {} {value}", name_limit(limit), bound.comparison)
+        }
+        Limit::BaselineP99 => format!(
+            "p99 <= {} that {} the fault",
+            number::multiple(DEFAULT_MAX_P99_FACTOR),
+            if has_baseline { "without" } else { "before" }
+        ),
+        Limit::SteadyQueues => "no growing queues".to_owned(),
+    }
+}
+
+/// Names what a limit is about in a word or two: `p99`, `error rate`.
+pub(super) fn name_limit(limit: &Limit) -> String {
+    match metric(limit.name()) {
+        Some(metric)
+            if metric.scope.is_none()
+                && let Some(rank) = metric.id.latency_percentile() =>
+        {
+            rank.to_string()
+        }
+        Some(metric) => metrics::label(metric),
+        None => limit.name().to_owned(),
+    }
+}
+
+/// Formats each of `failures` as a line, followed by the advice that would settle the unclear ones:
+/// `FAIL  random: SLO missed: downtime <= 10 s (default; actual: 23 s)`.
+pub fn describe_failures(report: &Report, failures: &[SloFailure]) -> String {
+    let mut text = String::new();
+    for failure in failures {
+        let row = &report.rows[failure.point];
+        let (rule, limit) = (row.slo.rule, &failure.limit);
+        let mut limit_text = describe_limit(limit, rule);
+        if rule.is_some_and(|rule| rule.applies_afterward(limit)) {
+            limit_text = format!("{limit_text}, {AFTERWARD}");
+        }
+        let actual = failure.actual.map(|(metric, cell)| {
+            let value = number::align([metrics::format_cell(metric, Some(cell))]).concat();
+            if metric.is_time() && cell.no_response.is_none() {
+                format!("actual: {value} {}", metric.unit)
+            } else {
+                format!("actual: {value}")
+            }
+        });
+        let default = failure.is_default.then(|| "default".to_owned());
+        let remarks: Vec<String> = default.into_iter().chain(actual).collect();
+        if !remarks.is_empty() {
+            limit_text = format!("{limit_text} ({})", remarks.join("; "));
+        }
+        let verdict = failure.verdict;
+        text.extend([format!(
+            "{}  {}: SLO {verdict}: {limit_text}\n",
+            style::fail("FAIL"),
+            row.policy
+        )]);
+    }
+    let doubts = unique(failures.iter().filter_map(|failure| failure.doubt));
+    text + &Facts::new()
+        .rows("Next", doubts.into_iter().map(describe_doubt))
+        .to_string()
+}
+
+/// Says why a verdict is unclear, and how to settle it.
+pub(super) fn describe_doubt(doubt: Doubt) -> String {
+    let cause = match doubt {
+        Doubt::Overload => {
+            "the servers are overloaded, and a longer run would give worse results. Add servers, \
+            or lower `--rate`"
+        }
+        Doubt::EndlessFault => {
+            "the fault never ends, and its harm grows with the length of the run. End the \
+            fault with `for=`, as in `flap(for=20s)`"
+        }
+        Doubt::NotRecovered { duration_ns: None } => {
+            "the service has not recovered when the run ends. End the \
+            fault with `for=`, start it earlier with `at=`, or lift the limit with `--slo downtime=off`"
+        }
+        Doubt::NotRecovered {
+            duration_ns: Some(ns),
+        } => &format!(
+            "the service has not recovered. Use `--duration {}` to see whether it recovers later",
+            format_duration(ns)
+        ),
+        Doubt::ErrorsContinue => {
+            "requests still fail afterward, so a longer run may exceed the limit on the \
+            errors. Limit the error rate instead"
+        }
+        Doubt::NoResponse => {
+            "the latency includes requests without a response. Set `--timeout` above the limit"
+        }
+        Doubt::NoValue => "no run has a value for a limited metric. Remove that limit",
+        Doubt::TooShort {
+            duration_ns,
+            warmup_ns,
+        } => &format!(
+            "the runs are too short. Try `--duration {} --warmup {}`",
+            format_duration(duration_ns),
+            format_duration(warmup_ns)
+        ),
+        Doubt::Noise { runs } => {
+            return format!("The verdict is unclear. Try `--replications {runs}`.");
+        }
+    };
+    format!("The verdict is unclear, because {cause}.")
+}
