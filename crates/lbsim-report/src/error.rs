@@ -14,7 +14,7 @@ use crate::format::errors::{Source, render_all};
 use crate::format::{style, wrap, wrap_after};
 use crate::json;
 
-/// Exit code if a test failed, such as an `[expect]` assertion. lbsim itself worked correctly.
+/// Exit code if a test failed, such as an `[expect]` assertion or a stated SLO. lbsim itself worked correctly.
 pub const EXIT_TEST_FAILED: u8 = 1;
 /// Exit code for invalid input. The same command will fail again.
 pub const EXIT_BAD_INPUT: u8 = 2;
@@ -28,7 +28,10 @@ pub const EXIT_INTERRUPTED: u8 = 130;
 /// Every exit code of lbsim, with its description in `--help`.
 pub const EXIT_CODES: [(u8, &str); 6] = [
     (0, "Success"),
-    (EXIT_TEST_FAILED, "An expectation or a test failed"),
+    (
+        EXIT_TEST_FAILED,
+        "An expectation or a test failed, or `lbsim run` did not meet an SLO that you set",
+    ),
     (EXIT_BAD_INPUT, "Invalid input"),
     (
         EXIT_INTERNAL,

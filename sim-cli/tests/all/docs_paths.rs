@@ -41,6 +41,7 @@ const EXTERNAL: &[&str] = &[
     "app.jsonl",
     "cache.toml",
     "classes.toml",
+    "gate.toml",
     "my-fleet.toml",
     "my-sweep.toml",
     "proxies.toml",

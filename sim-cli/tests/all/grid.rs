@@ -7,7 +7,9 @@ const SHORT: &str = "--duration 3s --warmup 300ms --replications 2";
 
 fn sandbox() -> Sandbox {
     let sandbox = Sandbox::new(SWEEP);
-    sandbox.write("small.toml", SMALL);
+    // A sweep would warn that it does not check the expectations.
+    let (scenario, _) = SMALL.split_once("[expect]").expect("expectations");
+    sandbox.write("small.toml", scenario);
     sandbox
 }
 

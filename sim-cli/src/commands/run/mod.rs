@@ -1,13 +1,14 @@
-//! `lbsim run`: a sweep whose only axis is the policy. It checks the expectations of the scenario, and
-//! writes files only with `--out`.
+//! `lbsim run`: a sweep whose only axis is the policy. It checks the expectations of the scenario and a
+//! stated SLO, and writes files only with `--out`.
 
 mod request_log;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use lbsim_report::analysis::assertions;
+use lbsim_report::analysis::{assertions, verdict};
 use lbsim_report::describe::assertions::describe;
+use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_report::format::join_with_and;
 use lbsim_runner::files;
@@ -65,7 +66,8 @@ impl RunArgs {
     }
 }
 
-/// Runs `lbsim run`. Exits with 1 if an expectation of the scenario fails.
+/// Runs `lbsim run`. Exits with 1 if an expectation of the scenario fails, or if the user has set an SLO
+/// and a policy does not meet it.
 pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
     let shared = &args.shared;
     let planned = args.load(custom)?;
@@ -78,8 +80,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     };
     let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
     let mut command = CommandResults::new(shared, planned, &runs)?;
-    // A sweep file changes its base scenario, so the expectations of that do not hold.
-    if command.results.inputs.sweep.is_none() {
+    if assertions::apply_to(&command.results.inputs) {
         command.report.assertions = assertions::evaluate(&command.results);
     }
     let mut files = Vec::new();
@@ -97,11 +98,16 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         .iter()
         .filter(|check| !check.pass)
         .collect();
+    let failed_limits = verdict::find_failures(&command.results.points, &command.report.rows);
     let text = if shared.quiet && !shared.json {
-        failed.iter().map(|check| describe(check) + "\n").collect()
+        let mut text = describe_failures(&command.report, &failed_limits);
+        text.extend(failed.iter().map(|check| describe(check) + "\n"));
+        text
     } else {
         command.format(shared.out.as_deref(), &files)
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
-    Ok(test_exit_code(failed.is_empty()))
+    Ok(test_exit_code(
+        failed.is_empty() && failed_limits.is_empty(),
+    ))
 }

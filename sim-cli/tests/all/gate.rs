@@ -1,0 +1,127 @@
+//! Tests the exit codes and the messages with which `lbsim run` gates a build.
+
+use crate::sandbox::{Sandbox, assert_contains, collapse_whitespace};
+
+/// Each server gets 25 requests per second. The p99 is about 93 ms.
+const FLEET: &str = "--servers 4 --rate 100 --policy round_robin --replications 2";
+/// The error rate is about 0.3%: 25 requests per second fail for 0.3 s, of 2,800.
+const GATE: &str = r#"
+    policy = "round_robin"
+    replications = 2
+    faults = [{ crash = {} }]
+    servers = [{ count = 4, concurrency = 4, service_time.exponential.mean = "20ms" }]
+    workload.arrivals.poisson.rate = "100/s"
+    slo = { error_rate = "<= 0.01%", p99 = "<= 400ms" }
+    expect = { error_rate = "<= 0.01%", p99 = "<= 400ms" }
+"#;
+
+#[test]
+fn run_fails_unless_a_stated_slo_is_met_with_its_remaining_defaults() {
+    let sandbox = Sandbox::with_files(&[]);
+    for (options, expected) in [
+        ("--slo p99=200ms", &[][..]),
+        ("--fault fail_fast", &[]),
+        ("--fault fail_fast --slo p99=off", &[]),
+        (
+            "--slo p99=30ms",
+            &["FAIL round_robin: SLO missed: p99 <= 30 ms (actual: 9"],
+        ),
+        (
+            "--fault fail_fast --slo p99=200ms",
+            &[
+                "error rate <= 1%, after the incident (default; actual: 2",
+                "downtime <= 10 s (default; actual: > 2",
+            ],
+        ),
+        // A limit on one policy makes the verdict on the other count too.
+        (
+            "--fault crash --heartbeat 5s --policy round_robin,adaptive --set slo.adaptive.p99=<=1s",
+            &["round_robin: SLO missed: downtime"],
+        ),
+        (
+            "--slo p99=98ms",
+            &["SLO unclear: p99 <= 98 ms", "Try `--replications 8`"],
+        ),
+        (
+            "--servers 20 --rate 400 --fault flap(period=10s) --slo p99=1s",
+            &["SLO unclear: downtime <= 10 s (default;", "`for=`"],
+        ),
+        (
+            "--fault fail_fast(share=0.01) --slo errors=500,5%",
+            &["SLO unclear: errors <= 500", "Limit the error rate instead"],
+        ),
+        (
+            "--duration 1s --slo p99=1s",
+            &[
+                "SLO unclear: no growing queues (default)",
+                "Try `--duration",
+            ],
+        ),
+        (
+            "--rate 150% --service-time 200ms --slo success_rate=90%",
+            &["success rate >= 90% (actual: < 100%)"],
+        ),
+    ] {
+        let (code, stdout, stderr) = sandbox.lbsim(&format!("run {FLEET} {options} --quiet"));
+        let is_met = expected.is_empty();
+        assert_eq!(
+            (code, stdout.is_empty(), &*stderr),
+            (i32::from(!is_met), is_met, ""),
+            "{options}: {stdout}"
+        );
+        assert_contains(&collapse_whitespace(&stdout), expected);
+    }
+}
+
+#[test]
+fn a_failed_gate_still_has_its_results_and_a_sweep_never_fails() {
+    let sandbox = Sandbox::with_files(&[]);
+    let (code, stdout, _) = sandbox.lbsim(&format!("run {FLEET} --slo p99=30ms --json --out out"));
+    let json: serde_json::Value = serde_json::from_str(&stdout).expect("JSON");
+    assert_eq!(
+        (code, json["points"][0]["slo"].as_str()),
+        (1, Some("missed"))
+    );
+    assert_eq!(sandbox.table("out/points.csv")[0]["slo"], "missed");
+    sandbox.run_quietly(&format!("sweep {FLEET} --slo p99=30ms --out sweep"));
+}
+
+#[test]
+fn the_slo_line_says_why_a_met_slo_can_fail_the_same_expectation() {
+    let (code, stdout, _) = Sandbox::with_files(&[("gate.toml", GATE)]).lbsim("run gate.toml");
+    assert_eq!(code, 1);
+    assert_contains(
+        &collapse_whitespace(&stdout),
+        &[
+            " met ",
+            "after the incident: error rate <= 0.01%, p99 <= 400 ms",
+            "FAIL round_robin: error_rate <= 0.0001",
+            "PASS round_robin: latency_ms_p99 <= 400",
+        ],
+    );
+}
+
+#[test]
+fn sweep_warns_wherever_run_would_check_the_expectations() {
+    let sweep_file = "base = 'gate.toml'\nset.seed = 2";
+    let sandbox = Sandbox::with_files(&[("gate.toml", GATE), ("sweep.toml", sweep_file)]);
+    let cases = [
+        ("gate.toml", true),
+        (&format!("{FLEET} --set expect.p99=<=1ms"), true),
+        ("sweep.toml", false),
+        ("sweep.toml --set expect.p99=<=1ms", true),
+        // An overload must not pass before its queues are full.
+        (
+            &format!("{FLEET} --rate 150% --service-time 200ms --set expect.success_rate=>=99%"),
+            true,
+        ),
+    ];
+    for (index, (arguments, is_checked)) in cases.into_iter().enumerate() {
+        let (code, _, _) = sandbox.lbsim(&format!("run {arguments} --quiet"));
+        assert_eq!(code, i32::from(is_checked), "{arguments}");
+        let (code, stdout, stderr) =
+            sandbox.lbsim(&format!("sweep {arguments} --quiet --out {index}"));
+        let warns = stderr.contains("does not check `[expect]`");
+        assert_eq!((code, &*stdout, warns), (0, "", is_checked), "{arguments}");
+    }
+}
