@@ -179,7 +179,7 @@ const SHARING = {
   gossip: 'Each heartbeat goes to some load balancers, and gossip passes it on.',
   subsets: 'Each load balancer uses a subset of the servers, and gets only their heartbeats.',
   monitors: 'Each server reports to a few monitors. Gossip carries only changes of status.',
-  registry: 'A central registry gets the heartbeats, and pushes changes of status.',
+  registry: 'A central registry gets the heartbeats, and pushes changes of status, but not the load.',
   health_checks: 'Each load balancer checks whether the servers are up. No heartbeats report their load.',
 };
 
@@ -294,10 +294,12 @@ function showMoment(animation, i) {
   const counts = animation.sides.map(
     ({ policy, frames }) => `${formatCount(sumOf(frames[i].open.subarray(first, end)))} (${policy})`,
   );
-  $('#there').textContent =
-    end > first
-      ? `In flight on ${describeTargets({ of: 'servers', ids: [[first, end - 1]] })}: ${counts.join(', ')}`
-      : '';
+  const targets = end > first && describeTargets({ of: 'servers', ids: [[first, end - 1]] });
+  // During playback, the counts change faster than a text that one can read.
+  const text = player.isPlaying
+    ? `Pause to see the requests in flight on ${targets}.`
+    : `In flight on ${targets}: ${counts.join(', ')}`;
+  $('#there').textContent = targets ? text : '';
   shrinkToFit($('#there'));
 }
 

@@ -34,6 +34,7 @@ function scheduleRun() {
 function showRun({ errors, text = errors[0].text, replications, rows = [] }) {
   $('#compared').hidden = false;
   $('#runs').textContent = replications ? pluralize(replications, 'replication') : '';
+  $('#warnings').textContent = animation.warnings.join(' ');
   $('#ranking').replaceChildren(...withCodeSpans(text));
   $('#results').replaceChildren(...rows.map(cells => tableRow(...cells)));
 }

@@ -134,7 +134,7 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], onR
   showErrors([]);
   showControls();
   next.shown.then(
-    () => next === animation && notify(isStory() ? '' : animation.warnings.join(' ')),
+    () => next === animation && notify(''),
     () => {},
   );
   next.complete.then(

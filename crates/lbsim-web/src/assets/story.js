@@ -71,7 +71,8 @@ function showStep(stepIndex) {
 const STEP_METRICS = {
   p99: {
     title: 'p99, whole run',
-    format: ({ latency_ms_p99 }) => formatDuration(latency_ms_p99.mean),
+    // The reader compares the cells, so all of them have the same unit.
+    format: ({ latency_ms_p99 }) => `${formatCount(latency_ms_p99.mean)} ms`,
   },
   errors: {
     title: 'Failed requests',
@@ -101,12 +102,13 @@ function showTried({ compare, sides, choices }, tried) {
 /** Shows the conclusion of a step, or hides it if `step` is empty. */
 function showConclusion({ conclusion = '' }) {
   $('#learned').replaceChildren(...(conclusion && withCodeSpans(conclusion)));
-  if (conclusion) $('#learned').scrollIntoView({ block: 'nearest' });
+  if (conclusion) $('#next').scrollIntoView({ block: 'nearest' });
   const reveal = $('#reveal');
   if (!reveal) return;
   const [hasFocus, next] = [reveal.matches(':focus'), reveal.nextSibling];
   reveal.remove();
-  if (hasFocus) next.focus();
+  // The browser would center the button, and so scroll the names of the sides out of view.
+  if (hasFocus) next.focus({ preventScroll: true });
 }
 
 /** Where the controls of a step cover the lower part of the screen, moves the sides above them. */

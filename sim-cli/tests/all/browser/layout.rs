@@ -4,8 +4,11 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::{HANGS, LBSIM, SCENARIO, SWEEP, open, open_paused};
+use super::{HANGS, LBSIM, SCENARIO, SWEEP, has, open, open_paused};
 use crate::chromium::{Browser, DRAWN, LAPTOP, PHONE};
+
+/// The window of a browser on a screen of 1366 x 768 pixels.
+const LOW_SCREEN: [u32; 2] = [1366, 650];
 
 #[test]
 #[ignore = "needs chromium"]
@@ -30,6 +33,42 @@ fn a_phone_shows_both_policies_with_the_control_and_the_lesson() {
     let is_before =
         "$('#next').compareDocumentPosition($('#animation')) === Node.DOCUMENT_POSITION_FOLLOWING";
     assert_eq!(page.run(is_before), true, "Tab reaches Next first");
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_low_screen_shows_each_lesson_with_the_names_of_the_sides() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (_server, mut page) = open_paused(folder.path(), "");
+    page.resize(LOW_SCREEN);
+    for step in 0..6 {
+        page.run(&format!("$('#steps').children[{step}].click()"));
+        page.wait(&format!(
+            "story.title === tour[{step}].title && !isRequesting && player.animation.results"
+        ));
+        page.run(
+            "player.play(false); $('#reveal').focus({ preventScroll: true }); $('#reveal').click()",
+        );
+        page.wait("$('#learned').textContent");
+        page.run("player.play(false)");
+        page.run(DRAWN);
+        let hidden = "['.side h2', '#learned', '#next'].filter(selector =>
+            box($(selector)).top < -1 || box($(selector)).bottom > innerHeight + 1)";
+        assert_eq!(page.run(hidden), json!([]), "step {}", step + 1);
+        let has_seconds = "[...document.querySelectorAll('#tried tr + tr td')].some(cell => / s$/.test(cell.textContent))";
+        assert_eq!(page.run(has_seconds), false, "step {}", step + 1);
+    }
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn the_warning_about_an_overload_does_not_cover_the_results() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let arguments = "--servers 2 --rate 150% --set duration=4s";
+    let (_server, mut page) = open_paused(folder.path(), arguments);
+    page.wait("$('#results td')");
+    has(&page.run("$('#compared').textContent"), "150% of capacity");
+    assert_eq!(page.run("$('#notice').matches(':popover-open')"), false);
 }
 
 #[test]
@@ -87,7 +126,7 @@ fn nothing_moves_or_is_cut_off_and_the_results_are_below_the_animation() {
         let (_server, mut page) = open_paused(folder.path(), arguments);
         page.wait("$('#results td')");
         page.run("player.selectNode(1)");
-        for size in [[1440, 800], [1366, 650], PHONE] {
+        for size in [[1440, 800], LOW_SCREEN, PHONE] {
             page.resize(size);
             page.run(DRAWN);
             assert_eq!(page.run(MOVED_OR_CUT), json!([]), "{arguments}, {size:?}");

@@ -51,6 +51,13 @@ fn a_view_is_compared_with_the_load_that_its_policy_counts() {
         let compared = page.run(&format!("({COMPARE})({case})"));
         assert_eq!(compared, json!([is_full, is_wrong]), "{case}");
     }
+    // A server is absent while it restarts.
+    let is_wrong = "[0, BELIEVED_DOWN, UNUSED].map(status => {
+        const node = { isRunning: true, load: () => 0, status: () => status };
+        const frame = { open: [0], queued: [0], state: [ABSENT], nodes: [node] };
+        return compareView({ events: [] }, { servers: 1, view_stride: 1, slots: [4], frames: [frame] }, 0, 0)[0].isWrong;
+    })";
+    assert_eq!(page.run(is_wrong), json!([true, false, false]));
 
     page.run(RECORD);
     page.run("player.selectNode(0); window.t = animation.highlight_s");
@@ -130,6 +137,8 @@ fn each_design_is_drawn_with_its_messages() {
         page.run(DRAWN);
         assert_eq!(page.run(&format!("{shapes}.sort()")), expected);
         assert_eq!(page.run(has_registry), design == "registry");
+        let caption = "$('.side header p').textContent.includes('no load reports')";
+        assert_eq!(page.run(caption), design != "gossip");
     }
     let is_of_a_side = "HUES.some(hue => player.theme[hue] === player.theme.control)";
     assert_eq!(page.run(is_of_a_side), false);
@@ -163,6 +172,41 @@ fn a_canvas_of_any_size_can_be_drawn() {
         );
         assert_eq!(page.console, [""; 0]);
     }
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn the_texts_and_the_chart_of_a_total_outage_do_not_mislead() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let arguments = "--servers 4 --set duration=8s --fault crash(at=2s,for=3s,servers=100%)";
+    let (_server, mut page) = open_paused(folder.path(), arguments);
+    page.run(RECORD);
+    page.run("window.textAt = (t, selector) => (record('write', t), $(selector).textContent)");
+    let labels = "[1.5, 2.5].map(t => textAt(t, '.side dt'))";
+    let expected = json!(["p99, last 1 s", "p99 of successes"]);
+    assert_eq!(page.run(labels), expected);
+    // The p99 and the error rate, with a timeout of 1 s.
+    let warns = "[[999, 0.01], [999, 0.011], [1000, 0.5]].map(([ms, errorRate]) =>
+        labelP99({ timeout_ms: 1000 }, ms, errorRate, 'overall').includes('successes'))";
+    assert_eq!(page.run(warns), json!([false, true, false]));
+
+    let notes = "record('write', 4.5)[0].find(([text]) => text[0] === '4 servers down')[0]";
+    let expected = json!(["4 servers down", "sees 4 down", "4 down"]);
+    assert_eq!(page.run(notes), expected);
+
+    // With the same y for all values, the line is horizontal, at 10 pixels per second.
+    let is_drawn = "(() => {
+        const pen = new Pen($('.line canvas'), player.theme), lines = [];
+        pen.outline = (_, line) => lines.push(line);
+        drawSeries(pen, animation, 0, { column: 'p99' }, 8, t => 10 * t, () => 5);
+        return [1.5, 4.5, 7].map(t => lines.some(line => pen.context.isPointInStroke(line, 10 * t, 5)));
+    })()";
+    assert_eq!(page.run(is_drawn), json!([true, false, true]));
+
+    // A count that lags behind the picture is not shown.
+    let has_counts = "[true, false].map(isPlaying => (player.play(isPlaying), textAt(1.5, '#there').includes('(adaptive)')))";
+    assert_eq!(page.run(has_counts), json!([false, true]));
+    assert_eq!(page.console, [""; 0]);
 }
 
 /// In `cluster`, the requests of the hang have timed out long before all servers slow down at 35 s.

@@ -65,7 +65,7 @@ const PLAYER_HTML = `
   </div>
   <p class="hidden" aria-live="polite"></p>`;
 const SIDE_HTML = `
-  <header><h2></h2><p></p></header>
+  <header><h2></h2><p><span></span> <strong></strong></p></header>
   <div class="fleet"><canvas role="img"></canvas><div class="nodes"></div></div>
   <dl>
     <div class="main"><dt></dt><dd></dd></div>
@@ -537,7 +537,7 @@ class Player {
       side.querySelector('h2').onclick = () => this.options.onPolicy?.(index);
       this.enableSelection(side.querySelector('canvas'), index);
     }
-    this.animation.sides.forEach(({ policy, hue, about }, index) => {
+    this.animation.sides.forEach(({ policy, hue, about, lacks_reports }, index) => {
       sides.children[index].className = `side ${hue}`;
       const heading = sides.children[index].querySelector('h2');
       if (!heading.querySelector('button') === Boolean(onPolicy)) {
@@ -555,7 +555,9 @@ class Player {
       }
       const title = heading.querySelector('button') ?? heading;
       title.replaceChildren(...withBreakPoints(policy));
-      sides.children[index].querySelector('p').textContent = about;
+      const [description, caveat] = sides.children[index].querySelector('p').children;
+      description.textContent = about;
+      caveat.textContent = lacks_reports ? 'Here, it gets no load reports.' : '';
     });
   }
 
@@ -633,7 +635,7 @@ class Player {
 
   play(isPlaying) {
     if (isPlaying && this.animation && this.t >= this.animation.duration_s) this.t = 0;
-    Object.assign(this, { isPlaying, previousTick: null });
+    Object.assign(this, { isPlaying, previousTick: null, lastTextUpdate: null });
     const { play, hidden, sentence, sides } = this.parts;
     play.querySelector('path').setAttribute('d', isPlaying ? PAUSE_ICON : PLAY_ICON);
     play.setAttribute('aria-label', isPlaying ? 'Pause' : 'Play');

@@ -148,7 +148,7 @@ function describeBelievedDown({ servers, view_stride }, { believedDown, status }
   if (!believedDown) return [];
   if (believedDown > 1 || view_stride > 1) {
     const count = formatCount(believedDown);
-    return [`${count} server${believedDown > 1 ? 's' : ''} down`, `${count}× down`];
+    return [`${count} server${believedDown > 1 ? 's' : ''} down`, `sees ${count} down`, `${count} down`];
   }
   const server = Array.from({ length: servers }, (_, k) => status(k)).indexOf(BELIEVED_DOWN);
   return [`server ${server} down`, `#${server} down`];
@@ -313,8 +313,8 @@ const believedState = ({ counts_queue }, { load, status }, n) => ({
 
 /**
  * Returns the `actual` and the `believed` state of each server in the view of a node. The view
- * `isWrong` about a failure, or if the load that the policy counts is off by a factor of two and by
- * the server's whole capacity.
+ * `isWrong` if it is wrong about whether the server is up (`isStatusWrong`), or if the load that the
+ * policy counts is off by a factor of two and by the server's whole capacity.
  */
 function compareView(animation, side, i, node) {
   const { open, queued, state, nodes } = side.frames[i],
@@ -332,10 +332,12 @@ function compareView(animation, side, i, node) {
       // The node's own requests can take the estimate of a full server beyond its capacity.
       estimate = believed.isFull ? Math.min(believed.load, side.slots[k]) : believed.load,
       tolerance = Math.max(side.slots[k], Math.min(counted, estimate)),
-      isFar = !actual.isDown && Math.abs(counted - estimate) >= tolerance;
-    const isWrong =
-      nodes[node].isRunning && !believed.isUnused && (actual.isDown !== believed.isDown || isFar);
-    return { actual, believed, isWrong };
+      // A server that a restart has stopped is absent, and a node is right to believe it to be down.
+      isUnavailable = actual.isDown || actual.isUnused,
+      isStatusWrong = isUnavailable !== believed.isDown,
+      isFar = !isUnavailable && Math.abs(counted - estimate) >= tolerance;
+    const isWrong = nodes[node].isRunning && !believed.isUnused && (isStatusWrong || isFar);
+    return { actual, believed, isWrong, isStatusWrong };
   });
 }
 
@@ -358,13 +360,13 @@ function drawView(pen, animation, side, i, node, top, maxLoad) {
     rowHeight = (rem * VIEW_HEIGHT - 2) / labels.length,
     firstCounted = fitsNumbers && !side.counts_queue ? 1 : 0,
     middleOf = row => top + (row + 0.5) * rowHeight;
-  cells.forEach(({ actual, believed, isWrong }, n) => {
+  cells.forEach(({ actual, believed, isWrong, isStatusWrong }, n) => {
     const x = (n + 0.5) * pitch;
     if (isWrong) {
       const frame = new Path2D(),
         y = top + firstCounted * rowHeight;
       frame.roundRect(n * pitch + 1, y, pitch - 2, (labels.length - firstCounted) * rowHeight, 4);
-      if (actual.isDown !== believed.isDown) pen.fill('red-pale', frame, 0.7);
+      if (isStatusWrong) pen.fill('red-pale', frame, 0.7);
       // A bar would be invisible in front of its own color.
       else if (fitsNumbers) pen.fill(`${side.hue}-pale`, frame, 0.7);
       else pen.fill('line', frame, 0.7);

@@ -31,7 +31,8 @@ function timelineCharts(animation) {
     errorTitle = canGetStuck ? 'Failed or stuck requests' : 'Error rate',
     errors = linear(errorTitle, 'error_rate', maxRate, rate => `${+(100 * rate).toFixed(1)}%`);
   const maxLatency = roundUpEven(maxP99),
-    latency = { ...linear('p99 latency', 'p99', maxLatency, formatDuration), isFilled: false };
+    latencyTitle = maxErrorRate ? 'p99 of successes and timeouts' : 'p99 latency',
+    latency = { ...linear(latencyTitle, 'p99', maxLatency, formatDuration), isFilled: false };
   if (maxP99 > MAX_LINEAR_RANGE * minP99) {
     const [min, max] = [roundUpNice(minP99 / 2.5), roundUpNice(maxP99)];
     latency.marks = [];
@@ -67,6 +68,7 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
       weight: 650,
       color: 'ink',
       size: 0.8,
+      fit: right - left,
     });
     baseline += titleHeight + chart.share * unit;
     const [zero, height] = [baseline, chart.share * unit],
@@ -94,7 +96,10 @@ function drawScale(pen, { marks, format }, y, left, right) {
   }
 }
 
-/** Draws the line of one side. Every second side is dashed, so that color is not needed. */
+/**
+ * Draws the line of one side, with a gap where it has no value. Every second side is dashed, so that
+ * color is not needed.
+ */
 function drawSeries(pen, animation, index, { column, isFilled }, t, x, y) {
   const { hue, [column]: values } = animation.sides[index],
     current = animation.frame(t),
@@ -104,7 +109,11 @@ function drawSeries(pen, animation, index, { column, isFilled }, t, x, y) {
     [0, current, 1],
   ]) {
     const line = new Path2D();
-    for (let i = from; i <= to; i++) if (values[i] >= 0) line.lineTo(xOf(i), y(values[i]));
+    for (let i = from; i <= to; i++) {
+      if (Number.isNaN(values[i])) continue;
+      if (Number.isNaN(values[i - 1])) line.moveTo(xOf(i), y(values[i]));
+      else line.lineTo(xOf(i), y(values[i]));
+    }
     pen.context.setLineDash(index % 2 ? [5, 2.5] : []);
     pen.outline(hue, line, 2, alpha);
     pen.context.setLineDash([]);
