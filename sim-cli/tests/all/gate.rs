@@ -58,8 +58,16 @@ fn run_fails_unless_a_stated_slo_is_met_with_its_remaining_defaults() {
             ],
         ),
         (
-            "--rate 150% --service-time 200ms --slo success_rate=90%",
-            &["success rate >= 90% (actual: < 100%)"],
+            "--fault crash(servers=100%,for=30s) --slo error_rate=off,p99=off,downtime=5s",
+            &["SLO missed: downtime <= 5 s (actual: 30"],
+        ),
+        // The p95 is 20 ms x ln 20 = 60 ms, plus the round trip.
+        (
+            "--fault slow(factor=8,for=3s) --slo p95=30ms",
+            &[
+                "p95 <= 30 ms, after the incident (actual: 6",
+                "Note The SLO is already missed before the fault.",
+            ],
         ),
     ] {
         let (code, stdout, stderr) = sandbox.lbsim(&format!("run {FLEET} {options} --quiet"));
@@ -71,6 +79,22 @@ fn run_fails_unless_a_stated_slo_is_met_with_its_remaining_defaults() {
         );
         assert_contains(&collapse_whitespace(&stdout), expected);
     }
+}
+
+#[test]
+fn a_missed_limit_settles_the_verdict_so_the_unclear_limits_are_left_out() {
+    let options = "--rate 150% --service-time 200ms --slo success_rate=90% --quiet";
+    let (code, stdout, _) = Sandbox::with_files(&[]).lbsim(&format!("run {FLEET} {options}"));
+    let expected = "FAIL  round_robin: SLO missed: no growing queues (default)\n";
+    assert_eq!((code, &*stdout), (1, expected));
+}
+
+#[test]
+fn the_slo_line_shows_the_latency_that_was_judged_instead_of_that_of_the_whole_run() {
+    let options = "--fault slow(factor=8,for=5s) --slo mean=40ms";
+    let screen = Sandbox::with_files(&[]).stdout(&format!("run {FLEET} {options}"));
+    let expected = ["mean latency <= 40 ms (actual: 2"];
+    assert_contains(&collapse_whitespace(&screen), &expected);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use super::stability::QueueGrowth;
 use crate::config::Scenario;
 use crate::metrics::run_result::{KindResult, RunResult};
 use crate::model::failure::RequestOutcome;
-use crate::model::incident::IncidentResult;
+use crate::model::incident::{IncidentResult, Requests};
 use crate::util::packed_histogram::PackedHistogram;
 use crate::util::statistics::pooled::PooledRuns;
 use crate::util::statistics::{
@@ -324,6 +324,30 @@ pub fn latency_quantiles(runs: &[&RunMetrics], quantiles: &[f64]) -> Vec<Interva
     // All percentiles of the latency are censored by the same rule.
     let estimate = |q: &f64| pooled_estimate(&pooled, runs, MetricId::LatencyMsP99, *q);
     quantiles.iter().map(estimate).collect()
+}
+
+/// Estimates the latency or the success rate `id` for the requests that arrive
+/// [afterward](IncidentResult::afterward). Returns `None` for any other metric, and if no run has a value.
+pub fn estimate_afterward(runs: &[&RunMetrics], id: MetricId) -> Option<Interval> {
+    let estimate_mean = |value: fn(&Requests) -> Option<f64>| {
+        let incidents = runs.iter().filter_map(|run| run.incident.as_deref());
+        let values = incidents.filter_map(|incident| value(&incident.afterward));
+        mean_interval(&values.collect::<Vec<_>>(), CONFIDENCE)
+    };
+    let estimate_quantile = |quantile| {
+        let pooled = pool(runs, Distribution::Afterward)?;
+        let id = MetricId::AfterwardLatencyMsP99;
+        Some(pooled_estimate(&pooled, runs, id, quantile))
+    };
+    match id {
+        MetricId::SuccessRate => estimate_mean(|requests| Some(1.0 - requests.error_rate()?)),
+        MetricId::LatencyMsMean => Some(Interval {
+            is_lower_bound: runs.iter().any(|run| run.is_censored(id)),
+            ..estimate_mean(Requests::mean_latency_ms)?
+        }),
+        MetricId::LatencyMsMax => Some(estimate_quantile(1.0)?.without_half_width()),
+        _ => estimate_quantile(id.latency_percentile()?.quantile()),
+    }
 }
 
 fn pool(runs: &[&RunMetrics], distribution: Distribution) -> Option<PooledRuns> {

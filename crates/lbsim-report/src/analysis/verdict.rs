@@ -2,7 +2,7 @@
 
 use lbsim_runner::censor::Censor;
 use lbsim_runner::results::Point;
-use lbsim_runner::slo::{Limit, SloVerdict};
+use lbsim_runner::slo::{Limit, SloResult, SloVerdict};
 use serde::Serialize;
 use sim_core::config::{Fault, Scenario};
 use sim_core::metrics::{Metric, MetricId, metric};
@@ -53,46 +53,47 @@ pub struct SloFailure {
     pub is_default: bool,
     /// Whether the limit is missed or unclear.
     pub verdict: SloVerdict,
-    /// Why the result is unclear. It is `None` if the point misses any limit, which settles its verdict.
+    /// Why the result is unclear, or `None` if the limit is missed.
     pub doubt: Option<Doubt>,
     /// The metric and the value to which the limit applies, if the results have them.
     pub actual: Option<(&'static Metric, Cell)>,
 }
 
-/// Lists the limits that are missed or unclear, if the user has set an SLO for any of `points`. The
-/// remaining defaults then count too. `rows` has the row of each point.
+/// Lists the limits that decide each verdict other than `met`, if the user has set an SLO for any of `points`.
+/// The remaining defaults then count too. `rows` has the row of each point.
 pub fn find_failures(points: &[Point], rows: &[Row]) -> Vec<SloFailure> {
     if !points.iter().any(|point| point.study.has_stated_slo()) {
         return Vec::new();
     }
     let mut failures = Vec::new();
     for (index, (point, row)) in points.iter().zip(rows).enumerate() {
-        for (limit, verdict) in &row.slo.checks {
-            if *verdict == SloVerdict::Met {
-                continue;
-            }
-            let is_unclear = row.slo.verdict == SloVerdict::Unclear;
+        let verdict = row.slo.verdict;
+        if verdict == SloVerdict::Met {
+            continue;
+        }
+        for limit in row.limits_with(verdict) {
+            let is_stated = matches!(limit, Limit::Bound(bound) if point.study.slo.contains(bound));
+            let actual = match find_judged_metric(&row.slo, limit) {
+                Some(judged) => Cell::new(point, judged).map(|cell| (judged, cell)),
+                None => metric(limit.name()).zip(row.afterward_cell(limit)),
+            };
             failures.push(SloFailure {
                 point: index,
                 limit: limit.clone(),
-                is_default: !matches!(limit, Limit::Bound(bound) if point.study.slo.contains(bound)),
-                verdict: *verdict,
-                doubt: is_unclear.then(|| find_doubt(point, row, limit)),
-                actual: find_judged_metric(row, limit).and_then(|metric| Some((metric, Cell::new(point, metric)?))),
+                is_default: !is_stated,
+                verdict,
+                doubt: (verdict == SloVerdict::Unclear).then(|| find_doubt(point, row, limit)),
+                actual,
             });
         }
     }
     failures
 }
 
-/// Returns the metric to which `limit` applies in a row, or `None` if no metric has that value.
-fn find_judged_metric(row: &Row, limit: &Limit) -> Option<&'static Metric> {
+/// Returns the metric to which `limit` applies in a result, or `None` if no metric has that value.
+fn find_judged_metric(slo: &SloResult, limit: &Limit) -> Option<&'static Metric> {
     let named = metric(limit.name())?;
-    if !row
-        .slo
-        .rule
-        .is_some_and(|rule| rule.applies_afterward(limit))
-    {
+    if !slo.rule.is_some_and(|rule| rule.applies_afterward(limit)) {
         return Some(named);
     }
     match named.id {
@@ -102,6 +103,18 @@ fn find_judged_metric(row: &Row, limit: &Limit) -> Option<&'static Metric> {
     }
 }
 
+/// Returns [`Row::afterward`] for a point and its result.
+pub(super) fn read_afterward(point: &Point, slo: &SloResult) -> Vec<(Limit, Cell)> {
+    let read = |(limit, _): &(Limit, SloVerdict)| {
+        if find_judged_metric(slo, limit).is_some() {
+            return None;
+        }
+        let reading = point.read_afterward(metric(limit.name())?.id)?;
+        Some((limit.clone(), reading.into()))
+    };
+    slo.checks.iter().filter_map(read).collect()
+}
+
 /// Returns why the result of `limit` is unclear for a point and its `row`.
 pub(super) fn find_doubt(point: &Point, row: &Row, limit: &Limit) -> Doubt {
     let is_overloaded = Censor::new(point).has_growing_errors() || !point.is_steady();
@@ -109,7 +122,7 @@ pub(super) fn find_doubt(point: &Point, row: &Row, limit: &Limit) -> Doubt {
         .incident()
         .is_some_and(|incident| incident.has_endless_fault);
     if let Limit::Bound(bound) = limit
-        && let Some(metric) = find_judged_metric(row, limit)
+        && let Some(metric) = find_judged_metric(&row.slo, limit)
     {
         let Some(reading) = point.read(metric) else {
             return Doubt::NoValue;

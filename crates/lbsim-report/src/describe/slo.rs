@@ -1,19 +1,31 @@
 //! Describes the limits of the SLO, and the limits that fail a build.
 
 use lbsim_runner::slo::{IncidentRule, Limit, LimitKind};
-use sim_core::metrics::metric;
+use sim_core::config::Fault;
+use sim_core::metrics::{Metric, metric};
 use sim_core::model::incident::DEFAULT_MAX_P99_FACTOR;
 use sim_core::settings::units::format_duration;
 use sim_core::util::format::unique;
 
-use super::labels;
-use crate::analysis::report::{Report, Row};
+use super::{labels, notes};
+use crate::analysis::notes::NoteKind;
+use crate::analysis::report::{Cell, Report, Row};
 use crate::analysis::verdict::{Doubt, SloFailure};
 use crate::format::facts::Facts;
 use crate::format::{join_truncated, metrics, number, style};
 
 /// Says when a limit applies that the service may exceed during its downtime.
 const AFTERWARD: &str = "after the incident";
+
+/// Says what the baseline simulates.
+pub(super) fn describe_baseline(report: &Report) -> &'static str {
+    let mut faults = report.rows.iter().flat_map(|row| &row.scenario.faults);
+    if faults.any(Fault::is_setup) {
+        "The baseline simulates the same requests, and keeps the permanent faults at 0 s."
+    } else {
+        "The baseline simulates the same requests without the fault."
+    }
+}
 
 /// Lists the limits that were applied, in one line for each distinct SLO. There are none if nothing that is
 /// shown depends on them.
@@ -38,7 +50,8 @@ pub fn describe_slo(report: &Report) -> Vec<String> {
             checks.any(|(checked, _)| checked == *limit)
         };
         let rule = results().find_map(|result| result.rule);
-        let text = list_limits(slo.0.iter().filter(is_applied), rule);
+        let rows: Vec<&Row> = points.iter().map(|point| &report.rows[*point]).collect();
+        let text = list_limits(slo.0.iter().filter(is_applied), rule, &rows);
         match &labels::points(report, &points)[..] {
             [] => format!("SLO: {text}"),
             names => format!("SLO for {}: {text}", join_truncated(names)),
@@ -48,13 +61,17 @@ pub fn describe_slo(report: &Report) -> Vec<String> {
 }
 
 /// Lists the limits on the whole run, and then those that apply only after the incident.
-fn list_limits<'l>(limits: impl Iterator<Item = &'l Limit>, rule: Option<IncidentRule>) -> String {
+fn list_limits<'l>(
+    limits: impl Iterator<Item = &'l Limit>,
+    rule: Option<IncidentRule>,
+    rows: &[&Row],
+) -> String {
     let (afterward, others): (Vec<_>, Vec<_>) =
         limits.partition(|limit| rule.is_some_and(|rule| rule.applies_afterward(limit)));
     let list = |limits: &[&Limit]| {
         let texts: Vec<_> = limits
             .iter()
-            .map(|limit| describe_limit(limit, rule))
+            .map(|limit| describe_limit(limit, rule) + &describe_latency_afterward(limit, rows))
             .collect();
         texts.join(", ")
     };
@@ -62,6 +79,29 @@ fn list_limits<'l>(limits: impl Iterator<Item = &'l Limit>, rule: Option<Inciden
         list(&others)
     } else {
         format!("{}; {AFTERWARD}: {}", list(&others), list(&afterward))
+    }
+}
+
+/// Formats the highest latency of `rows` to which `limit` applies after the incident, because the column of
+/// that latency covers the whole run: ` (actual: 41 ± 1 ms)`. Returns an empty text for any other limit.
+fn describe_latency_afterward(limit: &Limit, rows: &[&Row]) -> String {
+    let cells = rows.iter().filter_map(|row| row.afterward_cell(limit));
+    let highest = cells.max_by(|a, b| a.estimate.mean.total_cmp(&b.estimate.mean));
+    match (metric(limit.name()), highest) {
+        (Some(metric), Some(cell)) if metric.id.is_latency() => {
+            let label = if rows.len() == 1 { "actual" } else { "highest" };
+            format!(" ({label}: {})", format_value(metric, cell))
+        }
+        _ => String::new(),
+    }
+}
+
+fn format_value(metric: &Metric, cell: Cell) -> String {
+    let value = number::align([metrics::format_cell(metric, Some(cell))]).concat();
+    if metric.is_time() && cell.no_response.is_none() {
+        format!("{value} {}", metric.unit)
+    } else {
+        value
     }
 }
 
@@ -98,8 +138,8 @@ pub(super) fn name_limit(limit: &Limit) -> String {
     }
 }
 
-/// Formats each of `failures` as a line, followed by the advice that would settle the unclear ones:
-/// `FAIL  random: SLO missed: downtime <= 10 s (default; actual: 23 s)`.
+/// Formats each of `failures` as a line: `FAIL  random: SLO missed: downtime <= 10 s (default; actual: 23 s)`.
+/// Then says whether they also occur without the fault, and what would settle the unclear ones.
 pub fn describe_failures(report: &Report, failures: &[SloFailure]) -> String {
     let mut text = String::new();
     for failure in failures {
@@ -109,14 +149,9 @@ pub fn describe_failures(report: &Report, failures: &[SloFailure]) -> String {
         if rule.is_some_and(|rule| rule.applies_afterward(limit)) {
             limit_text = format!("{limit_text}, {AFTERWARD}");
         }
-        let actual = failure.actual.map(|(metric, cell)| {
-            let value = number::align([metrics::format_cell(metric, Some(cell))]).concat();
-            if metric.is_time() && cell.no_response.is_none() {
-                format!("actual: {value} {}", metric.unit)
-            } else {
-                format!("actual: {value}")
-            }
-        });
+        let actual = failure
+            .actual
+            .map(|(metric, cell)| format!("actual: {}", format_value(metric, cell)));
         let default = failure.is_default.then(|| "default".to_owned());
         let remarks: Vec<String> = default.into_iter().chain(actual).collect();
         if !remarks.is_empty() {
@@ -130,7 +165,19 @@ pub fn describe_failures(report: &Report, failures: &[SloFailure]) -> String {
         )]);
     }
     let doubts = unique(failures.iter().filter_map(|failure| failure.doubt));
+    let mut already_missed = Vec::new();
+    for note in &report.notes {
+        if matches!(note.kind, NoteKind::MissedBeforeFault { .. })
+            && failures
+                .iter()
+                .any(|failure| note.points.contains(&failure.point))
+        {
+            let message = notes::message(&note.kind);
+            already_missed.push(labels::with_points(report, &note.points, &message));
+        }
+    }
     text + &Facts::new()
+        .rows("Note", already_missed)
         .rows("Next", doubts.into_iter().map(describe_doubt))
         .to_string()
 }
@@ -148,7 +195,7 @@ pub(super) fn describe_doubt(doubt: Doubt) -> String {
         }
         Doubt::NotRecovered { duration_ns: None } => {
             "the service has not recovered when the run ends. End the \
-            fault with `for=`, start it earlier with `at=`, or lift the limit with `--slo downtime=off`"
+            fault sooner with `for=`, start it earlier with `at=`, or lift the limit with `--slo downtime=off`"
         }
         Doubt::NotRecovered {
             duration_ns: Some(ns),

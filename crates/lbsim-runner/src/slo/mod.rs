@@ -15,19 +15,25 @@ use std::fmt;
 use serde::Serialize;
 use sim_core::config::Scenario;
 use sim_core::metrics::incident::judged_excess;
-use sim_core::metrics::run_metrics::RunMetrics;
+use sim_core::metrics::run_metrics::{RunMetrics, estimate_afterward};
 use sim_core::metrics::stability::queues_keep_growing;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::incident::{DEFAULT_MAX_ERROR_RATE, SloLimit};
 use sim_core::util::statistics::Interval;
 
-use crate::censor::Censor;
+use crate::censor::{Censor, MAX_ERROR_RATE_OF_LATENCY, Reading};
 use crate::results::Point;
 use crate::study::{Comparison, Expectation, Study};
 
 /// The downtime that the default SLO allows. It is a convention: limits from 5 s to 20 s gave the same
 /// answers to 80 questions about capacity.
 const DEFAULT_MAX_DOWNTIME_S: f64 = 10.0;
+
+/// Returns the limit that a service exceeds if most of its requests fail. Such a service is down and has no
+/// meaningful latency, even if the SLO does not limit the error rate.
+fn majority_limit() -> SloLimit {
+    SloLimit::error_rate(MAX_ERROR_RATE_OF_LATENCY)
+}
 
 /// Whether a point meets a limit or its whole SLO, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -177,13 +183,21 @@ impl Study {
     }
 
     /// Returns the value of [`Scenario::measured_limits`] for one of the scenarios. Without faults, it does
-    /// not depend on the SLO, so that another SLO needs no new runs.
+    /// not depend on the SLO, so that another SLO needs no new runs. If the SLO does not limit the error rate,
+    /// the runs still find the time in which most requests fail.
     pub fn limits_to_measure(&self, scenario: &Scenario) -> Vec<SloLimit> {
         if scenario.faults.is_empty() {
             return Scenario::default().measured_limits;
         }
         let limits = self.slo_limits_for(scenario.policy.name());
-        limits.iter().filter_map(Limit::measured).collect()
+        let mut measured: Vec<SloLimit> = limits.iter().filter_map(Limit::measured).collect();
+        let limits_errors = |limit: &SloLimit| {
+            matches!(limit, SloLimit::Errors { .. }) && limit.budget() < Some(1.0)
+        };
+        if !measured.iter().any(limits_errors) {
+            measured.push(majority_limit());
+        }
+        measured
     }
 }
 
@@ -217,7 +231,7 @@ pub struct SloResult {
     /// How the limits were applied, or `None` without an incident.
     pub rule: Option<IncidentRule>,
     /// Whether some run could not apply [`Limit::BaselineP99`] to its fault, because too little time or
-    /// too few responses precede that, or because all changes are in the warm-up.
+    /// too few responses precede that, or because all changes are in the warm-up or in the baseline.
     pub lacks_baseline: bool,
 }
 
@@ -242,9 +256,10 @@ impl Point {
         let check = |limit: Limit| self.check(&limit, &runs).map(|verdict| (limit, verdict));
         let checks: Vec<_> = self.slo_limits().into_iter().filter_map(check).collect();
         let verdicts = checks.iter().map(|(_, verdict)| *verdict);
+        let equals_baseline = self.scenario.equals_baseline();
         let lacks_baseline = |run: &&RunMetrics| match &run.incident {
-            Some(incident) => incident.limits.contains(&SloLimit::BaselineP99),
-            None => {
+            Some(incident) if !equals_baseline => incident.limits.contains(&SloLimit::BaselineP99),
+            _ => {
                 !self.scenario.faults.is_empty() && self.slo_limits().contains(&Limit::BaselineP99)
             }
         };
@@ -276,13 +291,22 @@ impl Point {
             Limit::SteadyQueues if queues_keep_growing(runs) => return Some(SloVerdict::Missed),
             Limit::SteadyQueues if self.too_short() => return Some(SloVerdict::Unclear),
             Limit::SteadyQueues => return Some(SloVerdict::Met),
+            Limit::BaselineP99 if self.scenario.equals_baseline() => return None,
             Limit::Bound(bound) if !is_afterward => bound,
-            Limit::Bound(_) | Limit::BaselineP99 => return self.check_excess(limit, runs),
+            Limit::Bound(_) | Limit::BaselineP99 => {
+                let measured = limit.measured()?;
+                let verdict = self.check_excess(measured, runs)?;
+                if matches!(measured, SloLimit::Errors { .. }) {
+                    return Some(verdict);
+                }
+                // A latency says nothing about a service in which most requests fail.
+                return Some(verdict).max(self.check_excess(majority_limit(), runs));
+            }
         };
-        if LimitKind::of(bound) == Some(LimitKind::Downtime) {
-            // Only a limit with a budget can cause a downtime.
-            let limits = &self.incident()?.limits;
-            limits.iter().find_map(|limit| limit.budget())?;
+        if LimitKind::of(bound) == Some(LimitKind::Downtime)
+            && (self.incident().is_none() || self.scenario.equals_baseline())
+        {
+            return None;
         }
         if let Some(extension) =
             MetricRef::parse(&bound.metric).and_then(|named| named.metric().extension())
@@ -291,6 +315,15 @@ impl Point {
             return None;
         }
         Some(self.check_bound(bound, Evidence::Interval))
+    }
+
+    /// Estimates the success rate or the latency `id` after the incident, where its limit applies.
+    /// Returns `None` for any other metric, and if no run has a value.
+    pub fn read_afterward(&self, id: MetricId) -> Option<Reading> {
+        let error_rate = self.read(MetricId::AfterwardErrorRate)?;
+        let estimate = estimate_afterward(&self.run_metrics().collect::<Vec<_>>(), id)?;
+        let censor = Censor::new(self).with_error_rate(error_rate.estimate.mean);
+        Some(censor.read(id, estimate))
     }
 
     /// Compares a metric with a bound, for both the SLO and `[expect]`.
@@ -337,14 +370,12 @@ impl Point {
     }
 
     /// Returns the result of a limit against which the incident was measured, or `None` if no run has it.
-    fn check_excess(&self, limit: &Limit, runs: &[&RunMetrics]) -> Option<SloVerdict> {
+    fn check_excess(&self, limit: SloLimit, runs: &[&RunMetrics]) -> Option<SloVerdict> {
         let measured = &self.scenario.measured_limits;
-        let index = measured
-            .iter()
-            .position(|other| Some(*other) == limit.measured())?;
+        let index = measured.iter().position(|other| *other == limit)?;
         let mut excess = judged_excess(runs, index)?;
-        excess.is_lower_bound = matches!(measured[index], SloLimit::Errors { .. })
-            && Censor::new(self).has_growing_errors();
+        excess.is_lower_bound =
+            matches!(limit, SloLimit::Errors { .. }) && Censor::new(self).has_growing_errors();
         let mut incidents = runs.iter().filter_map(|run| run.incident.as_deref());
         Some(if incidents.any(|incident| incident.is_stuck) {
             SloVerdict::Missed

@@ -674,7 +674,9 @@ fn check_slo(point: &Point, index: usize, report: &Report) -> Vec<NoteKind> {
     if !report.depends_on_slo() || row.runs == row.failed_runs {
         return Vec::new();
     }
-    let is_already_missed = point.misses_slo_without_incident();
+    // The time without the fault is judged by its mean alone, which cannot settle an unclear verdict.
+    let is_already_missed =
+        row.slo.verdict != SloVerdict::Unclear && point.misses_slo_without_incident();
     let has_baseline = row.slo.rule == Some(IncidentRule::Baseline);
     let mut kinds = select([
         (
@@ -729,7 +731,8 @@ fn check_all_points(points: &[Point], report: &Report) -> Vec<NoteKind> {
     let mut stated = points.iter().flat_map(|point| &point.study.slo);
     let limits_downtime =
         stated.any(|bound| LimitKind::of(bound) == Some(LimitKind::Downtime) && !bound.is_off());
-    let has_incident = |point: &Point| point.scenario.incident().is_some();
+    let has_incident =
+        |point: &Point| point.scenario.incident().is_some() && !point.scenario.equals_baseline();
     let lacks_value = rows
         .iter()
         .all(|row| row.runs > 0 && row.cell(shown[0]).is_none());
