@@ -1,0 +1,98 @@
+//! Finds the highest request rate of a trace. The mean rate hides the bursts that overload a fleet.
+
+use serde::{Deserialize, Serialize};
+use sim_core::util::time::{Nanos, SECOND, seconds};
+
+/// A peak is measured over the whole seconds in which this many requests arrive on average. Chance then
+/// raises the peak of steady traffic by only about 20%.
+const WINDOW_REQUESTS: u64 = 300;
+/// A longer window would hide the bursts of a trace that is mostly quiet.
+const MAX_WINDOW_S: u64 = 10;
+
+/// The busiest time windows of a trace, before any scaling.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peaks {
+    /// The length of a window.
+    pub window_ns: Nanos,
+    /// The end and the number of requests of each window that is busier than all windows before it.
+    records: Vec<(Nanos, u64)>,
+}
+
+impl Peaks {
+    /// Returns the requests per second of the busiest window that ends by `end_ns`, or `None` if no window
+    /// does.
+    pub fn per_s_until(&self, end_ns: Nanos) -> Option<f64> {
+        let (_, requests) = self.records.iter().rfind(|(ns, _)| *ns <= end_ns)?;
+        Some(*requests as f64 / seconds(self.window_ns))
+    }
+}
+
+/// Each second in which requests arrive, with their number.
+#[derive(Default)]
+pub(crate) struct RequestsPerSecond(Vec<(u64, u64)>);
+
+impl RequestsPerSecond {
+    /// Counts a request. It must not arrive before the previous request.
+    pub(crate) fn add(&mut self, at_ns: Nanos) {
+        match self.0.last_mut() {
+            Some((second, count)) if *second == at_ns / SECOND => *count += 1,
+            _ => self.0.push((at_ns / SECOND, 1)),
+        }
+    }
+
+    pub(crate) fn find_peaks(&self) -> Peaks {
+        let length_s = self.0.last().map_or(1, |(second, _)| second + 1);
+        let total: u64 = self.0.iter().map(|(_, count)| count).sum();
+        let window_s = (WINDOW_REQUESTS * length_s).div_ceil(total.max(1));
+        let window_s = window_s.min(MAX_WINDOW_S).min(length_s);
+        let (mut records, mut first, mut requests) = (Vec::new(), 0, 0);
+        for &(second, count) in &self.0 {
+            requests += count;
+            while self.0[first].0 + window_s <= second {
+                requests -= self.0[first].1;
+                first += 1;
+            }
+            if records.last().is_none_or(|(_, most)| requests > *most) {
+                records.push(((second + 1).max(window_s).saturating_mul(SECOND), requests));
+            }
+        }
+        Peaks {
+            window_ns: window_s * SECOND,
+            records,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the peaks of a trace whose periods each have a length in seconds and a rate.
+    fn find_in(periods: &[(usize, u64)]) -> Peaks {
+        let rates = periods
+            .iter()
+            .flat_map(|&(length_s, rate)| vec![rate; length_s]);
+        let mut counts = RequestsPerSecond::default();
+        for (second, rate) in (0..).zip(rates) {
+            (0..rate).for_each(|index| counts.add(second * SECOND + index));
+        }
+        counts.find_peaks()
+    }
+
+    #[test]
+    fn a_window_has_enough_requests_unless_that_makes_it_too_long() {
+        for (length_s, rate, window_s) in [(60, 300, 1), (60, 299, 2), (60, 29, 10), (4, 5, 4)] {
+            let peaks = find_in(&[(length_s, rate)]);
+            assert_eq!(peaks.window_ns, window_s * SECOND);
+            assert_eq!(peaks.per_s_until(Nanos::MAX), Some(rate as f64));
+        }
+    }
+
+    /// The mean is 37.5 req/s, so a window lasts 8 s.
+    #[test]
+    fn a_burst_counts_only_as_far_as_it_is_replayed() {
+        let peaks = find_in(&[(80, 30), (10, 120), (30, 30)]);
+        let rates = [7, 80, 84, 120].map(|end_s| peaks.per_s_until(end_s * SECOND));
+        assert_eq!(rates, [None, Some(30.0), Some(75.0), Some(120.0)]);
+    }
+}
