@@ -84,7 +84,7 @@ fn one_command_gives_a_table_a_figure_and_a_report() {
     );
     assert_contains(
         &sandbox.read("out/fleet/report.html"),
-        &[&figure, "--balancers 16,1,4"],
+        &[">load balancers, logarithmic<", "--balancers 16,1,4"],
     );
     sandbox.stdout("sweep out/fleet --metric p95");
     assert_contains(

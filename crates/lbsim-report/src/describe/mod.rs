@@ -1,7 +1,10 @@
 //! The words and the tables that the screen, the figure, the HTML report and the page share.
 
+pub mod answer;
 pub mod assertions;
 pub mod commands;
+pub mod experiments;
+mod handling;
 pub mod heading;
 pub mod labels;
 pub mod notes;
@@ -27,4 +30,11 @@ pub(crate) fn common<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Optio
     let mut values = values.into_iter();
     let first = values.next()?;
     values.all(|value| value == first).then_some(first)
+}
+
+/// Groups the indices below `count` by their `key`, in the order of appearance.
+fn group_indices<K: PartialEq>(count: usize, key: impl Fn(usize) -> K) -> Vec<Vec<usize>> {
+    let keys: Vec<K> = (0..count).map(key).collect();
+    let having = |key: &K| (0..count).filter(|index| keys[*index] == *key).collect();
+    unique(keys.iter()).into_iter().map(having).collect()
 }

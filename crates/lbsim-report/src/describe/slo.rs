@@ -6,8 +6,9 @@ use sim_core::metrics::{Metric, metric};
 use sim_core::model::incident::DEFAULT_MAX_P99_FACTOR;
 use sim_core::settings::units::format_duration;
 use sim_core::util::format::unique;
+use sim_core::util::time::MILLISECOND;
 
-use super::{labels, notes};
+use super::{labels, notes, span};
 use crate::analysis::notes::NoteKind;
 use crate::analysis::report::{Cell, Report, Row};
 use crate::analysis::verdict::{Doubt, SloFailure};
@@ -60,21 +61,42 @@ pub fn describe_slo(report: &Report) -> Vec<String> {
     unique(slos.iter()).into_iter().map(describe).collect()
 }
 
+/// Returns the mean of the p99 limits of a row's runs in milliseconds. A limit that follows a baseline counts
+/// with its lowest value. Returns `None` if a run has no such limit.
+fn mean_p99_limit_ms(row: &Row) -> Option<f64> {
+    let limits = row.incidents.iter().flat_map(|run| &run.limits);
+    let limits_ns: Vec<u64> = limits.filter_map(|limit| limit.p99_limit_ns()).collect();
+    let sum_ms: f64 = limits_ns
+        .iter()
+        .map(|ns| *ns as f64 / MILLISECOND as f64)
+        .sum();
+    (!limits_ns.is_empty() && limits_ns.len() == row.incidents.len())
+        .then(|| sum_ms / limits_ns.len() as f64)
+}
+
 /// Lists the limits on the whole run, and then those that apply only after the incident.
 fn list_limits<'l>(
     limits: impl Iterator<Item = &'l Limit>,
     rule: Option<IncidentRule>,
     rows: &[&Row],
 ) -> String {
+    let p99_limits_ms = span(
+        rows.iter().copied().filter_map(mean_p99_limit_ms),
+        number::count,
+    );
+    let describe = |limit: &&Limit| {
+        let text = describe_limit(limit, rule);
+        match (limit, &p99_limits_ms) {
+            (Limit::BaselineP99, Some(ms)) if rule == Some(IncidentRule::Baseline) => {
+                format!("{text} (a limit of {ms} ms, or more in bursts)")
+            }
+            (Limit::BaselineP99, Some(ms)) => format!("{text} (a limit of {ms} ms)"),
+            _ => text + &describe_latency_afterward(limit, rows),
+        }
+    };
     let (afterward, others): (Vec<_>, Vec<_>) =
         limits.partition(|limit| rule.is_some_and(|rule| rule.applies_afterward(limit)));
-    let list = |limits: &[&Limit]| {
-        let texts: Vec<_> = limits
-            .iter()
-            .map(|limit| describe_limit(limit, rule) + &describe_latency_afterward(limit, rows))
-            .collect();
-        texts.join(", ")
-    };
+    let list = |limits: &[&Limit]| limits.iter().map(describe).collect::<Vec<_>>().join(", ");
     if afterward.is_empty() {
         list(&others)
     } else {

@@ -41,6 +41,9 @@ impl Stroke {
         ..Self::REFERENCE
     };
 
+    /// The stroke of the request rate, which belongs to no policy.
+    pub const TRAFFIC: Self = Self::solid("#1d1e20");
+
     /// Returns a solid stroke.
     pub const fn solid(color: &'static str) -> Self {
         Self {

@@ -1,11 +1,13 @@
 //! Tests what a reader can see and reach on a laptop and on a phone.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::json;
 
 use super::{HANGS, LBSIM, SCENARIO, SWEEP, has, open, open_paused};
 use crate::chromium::{Browser, DRAWN, LAPTOP, PHONE};
+use crate::sandbox::lbsim;
 
 /// The window of a browser on a screen of 1366 x 768 pixels.
 const LOW_SCREEN: [u32; 2] = [1366, 650];
@@ -138,6 +140,68 @@ fn nothing_moves_or_is_cut_off_and_the_results_are_below_the_animation() {
         }
         assert_eq!(page.console, [""; 0]);
     }
+}
+
+/// The quick start, and a question about the capacity.
+const QUESTIONS: [&str; 2] = [
+    "sweep --servers 10 --rate 80% --service-time 50ms --balancers 4 --fault crash --replications 2 \
+     --policy adaptive,least_connections,round_robin --heartbeat 100ms,1s,5s",
+    "sweep --servers 6..9 --concurrency 8 --service-time 40ms --rate 1000 --balancers 4 \
+     --policy nginx,nginx_least_conn --slo p99=220ms --replications 2 --duration 10s",
+];
+
+/// Runs a command in `folder`, and returns the path of its report.
+fn write_report(folder: &Path, arguments: &str) -> PathBuf {
+    let (code, _, stderr) = lbsim(folder, &format!("{arguments} --out out"));
+    assert_eq!(code, 0, "{arguments}: {stderr}");
+    folder.join("out/report.html")
+}
+
+/// Runs a command in `folder`, and opens its report.
+fn open_report(folder: &Path, arguments: &str) -> Browser {
+    let url = format!("file://{}", write_report(folder, arguments).display());
+    let mut page = Browser::start(&folder.join("profile"));
+    page.call("Page.navigate", json!({ "url": url }));
+    page.wait("document.readyState === 'complete' && document.querySelector('h1')");
+    page
+}
+
+#[test]
+#[ignore = "needs chromium, and axe-core from `cargo xtask browser`"]
+fn the_answer_and_the_main_figure_fit_a_laptop_and_the_report_fits_a_phone() {
+    let hidden = "['h1', '.answer', '.result', 'figure'].filter(selector => {
+        const { right, bottom } = document.querySelector(selector).getBoundingClientRect();
+        return right > 1366 || bottom > 768;
+    })";
+    for arguments in QUESTIONS {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut page = open_report(folder.path(), arguments);
+        page.resize([1366, 768]);
+        assert_eq!(page.run(hidden), json!([]), "{arguments}");
+        page.assert_accessible(&folder.path().join("out/report.html"), arguments);
+        page.resize(PHONE);
+        let fits = "document.documentElement.scrollWidth <= innerWidth";
+        assert_eq!(page.run(fits), true, "{arguments}");
+        assert_eq!(page.console, [""; 0]);
+    }
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_policy_has_the_same_color_in_the_figures_and_in_the_animation() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let arguments = "run --servers 4 --rate 100 --policy nginx,round_robin,haproxy --fault crash --replications 1";
+    let mut page = open_report(folder.path(), arguments);
+    let light = json!([{ "name": "prefers-color-scheme", "value": "light" }]);
+    page.call("Emulation.setEmulatedMedia", json!({ "features": light }));
+    page.run("document.querySelector('.stage').scrollIntoView()");
+    page.wait("document.querySelector('.side + .side h2')?.textContent");
+    let matches = "[...document.querySelectorAll('.side h2')].map(name => {
+        const entries = [...document.querySelectorAll('.swatches li')].filter(entry => entry.textContent.trim() === name.textContent);
+        const colors = new Set(entries.map(entry => getComputedStyle(entry.querySelector('path')).stroke));
+        return colors.size === 1 && colors.has(getComputedStyle(name, '::after').borderTopColor);
+    })";
+    assert_eq!(page.run(matches), json!([true, true]));
 }
 
 #[test]

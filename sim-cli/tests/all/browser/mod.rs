@@ -477,14 +477,13 @@ fn reports_draw_their_charts() {
         );
         assert_eq!(page.console, [""; 0]);
     };
-    // Zipped keys count as one axis. The first figure has both metrics and both heartbeat intervals, and
-    // the second has the distributions. No text extends beyond them.
+    // Zipped keys count as one axis. Each metric has a figure, and so do the distributions. No text extends
+    // beyond its figure.
     let figures = "const box = element => element.getBoundingClientRect();
-        const isCut = text => box(text).left < box(text.ownerSVGElement).left || box(text).right > box(text.ownerSVGElement).right;
-        const labels = all('section > .chart text');
-        const isShown = word => labels.some(label => label.textContent.includes(word));
-        return [count('.chart svg'), labels.filter(isCut).length, ['mean', 'utilization', '10ms', '20ms'].filter(isShown).length];";
-    open("sweep sweep.toml", figures, json!([2, 0, 4]));
-    let run = "return [count('.chart svg'), count('.stage'), texts('.chart text').includes('latency distribution')]";
+        const isCut = text => box(text).left < box(text.closest('figure')).left - 1 || box(text).right > innerWidth;
+        const isShown = word => all('figure').some(figure => figure.textContent.includes(word));
+        return [count('figure'), all('figure text').filter(isCut).length, ['mean', 'utilization', '10ms', '20ms'].filter(isShown).length];";
+    open("sweep sweep.toml", figures, json!([3, 0, 4]));
+    let run = "return [count('figure'), count('.stage'), texts('figure h2').includes('latency distribution')]";
     open("run twelve.toml", run, json!([2, 1, true]));
 }

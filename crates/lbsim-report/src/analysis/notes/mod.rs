@@ -13,7 +13,7 @@ use lbsim_trace::{SkippedLines, Summary};
 use serde::Serialize;
 use sim_core::config::{
     Channel, EjectionCap, Fault, FaultKind, OnNoServer, OutlierAction, PolicyConfig, Scenario,
-    ServerGroup, SubsetConfig, Timer, WhenFull,
+    ServerGroup, SubsetConfig, WhenFull,
 };
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::model::failure::FailureKind;
@@ -114,8 +114,6 @@ pub enum NoteKind {
         duration_ns: Nanos,
         is_trace: bool,
     },
-    /// The timer `key` has extended the runs, which must outlast its `delay_ns`.
-    TimerSetsLength { key: &'static str, delay_ns: Nanos },
     /// The run ends with its trace, before `required_ns`: the last change plus the delays.
     FaultOutlastsTrace {
         required_ns: Nanos,
@@ -221,7 +219,6 @@ impl NoteKind {
     pub const fn level(&self) -> Level {
         match self {
             Self::ZoneOverloaded { .. }
-            | Self::TimerSetsLength { .. }
             | Self::HealthyEjections
             | Self::MissedBeforeFault { .. }
             | Self::NoBaseline
@@ -524,11 +521,6 @@ fn check_times(point: &Point) -> Vec<NoteKind> {
     let scenario = &point.scenario;
     let (duration_ns, window_start_ns) = (scenario.duration_ns, scenario.window().start);
     let mut kinds = Vec::new();
-    if !scenario.faults.is_empty()
-        && let Some(Timer { key, delay_ns }) = scenario.deciding_timer()
-    {
-        kinds.push(NoteKind::TimerSetsLength { key, delay_ns });
-    }
     if let Some(required_ns) = scenario.required_duration_ns()
         && required_ns > duration_ns
     {

@@ -483,6 +483,7 @@ class Player {
   async show(source) {
     const reader = new StreamReader(source),
       animation = new AnimationData(JSON.parse(await reader.line()));
+    if (this.element.dataset.colors) this.useColors(animation.sides);
     const deadline = performance.now() + 700,
       framesPerSecond = Math.min(animation.frames, Math.ceil(1 / animation.step_s));
     animation.shown = new Promise((resolve, reject) => {
@@ -705,6 +706,22 @@ class Player {
       }
       this.draw(now);
     });
+  }
+
+  /** Gives each side the color in `data-colors`, which its policy has in the figures of a report. */
+  useColors(sides) {
+    const colors = this.element.dataset.colors.split(' ');
+    sides.forEach(({ policy, hue }, index) => {
+      if (POLICY_HUES.has(policy)) return;
+      const mix = (percent, other) => `color-mix(in srgb, ${colors[index]} ${percent}%, ${other})`;
+      for (const [name, light, dark] of [
+        [hue, colors[index], mix(65, 'white')],
+        [`${hue}-text`, mix(65, 'black'), mix(40, 'white')],
+        [`${hue}-pale`, mix(35, 'white'), mix(60, 'black')],
+      ])
+        this.element.style.setProperty(`--${name}`, `light-dark(${light}, ${dark})`);
+    });
+    this.refreshTheme();
   }
 
   /** Reads the current colors and font from the style sheet, and redraws. */

@@ -1,0 +1,162 @@
+//! Describes the experiments of `--why`.
+
+use lbsim_runner::study::Assignment;
+use sim_core::metrics::MetricId;
+use sim_core::util::format::shell_quote;
+
+use super::commands::{argument, describe};
+use super::labels;
+use crate::analysis::experiments::{
+    Effect, Explanation, Group, Intervention, MIN_GAIN, Score, Trial,
+};
+use crate::analysis::report::Report;
+use crate::format::facts::Facts;
+use crate::format::number::{self, percentage};
+use crate::format::table::Table;
+use crate::format::{command_lines, metrics};
+
+/// The width of the names of the groups, with the gap after them.
+const GROUP_WIDTH: usize = 12;
+
+/// How much a table of experiments shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// The changes that help, and the number of the others.
+    Brief,
+    /// Every change, with the options that reproduce it.
+    Verbose,
+    /// Every change. Each row says whether the change helps.
+    Page,
+}
+
+/// Names the point that was examined.
+pub fn name_point(explanation: &Explanation, report: &Report) -> String {
+    let dimensions: Vec<_> = report.grid.dimensions().collect();
+    labels::point(report, &dimensions, explanation.point)
+}
+
+/// Says that there were no experiments, if the worst point has no problem.
+pub fn describe_lack_of_problem(explanation: &Explanation, report: &Report) -> Option<String> {
+    (!explanation.is_problem).then(|| {
+        format!(
+            "Nothing needs explaining: with {}, {} of the requests fail or take over {}.",
+            name_point(explanation, report),
+            percentage(explanation.baseline.bad_share()),
+            number::millis(explanation.slow_ms)
+        )
+    })
+}
+
+/// Returns the table of the experiments, and the rows below it.
+pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> (Table, Facts) {
+    let is_verbose = layout == Layout::Verbose;
+    let trials = &explanation.trials;
+    let slow = number::millis(explanation.slow_ms);
+    // Closed-loop clients send fewer requests while they wait, so the shares alone can mislead.
+    let scenario = &report.rows[explanation.point].scenario;
+    let is_closed_loop = scenario.closed_loops().flatten().next().is_some();
+    let mut header = vec![
+        "THE SAME REQUESTS, WITH ONE CHANGE",
+        "FAILED OR SLOW",
+        "ERRORS",
+        "P99 (ms)",
+    ];
+    if is_closed_loop {
+        header[0] = "THE SAME CLIENTS, WITH ONE CHANGE";
+        header.push("GOOD RESPONSES");
+    }
+    let row = |label: String, score: &Score| {
+        let p99 = metrics::format_cell(MetricId::LatencyMsP99.metric(), score.p99_ms);
+        let mut cells = vec![
+            label,
+            percentage(score.bad_share()),
+            metrics::format_error_rate(score.error_rate, score.has_growing_errors),
+            p99.mean,
+        ];
+        cells.extend(is_closed_loop.then(|| number::count(score.good_responses())));
+        cells
+    };
+    let mut table = Table::new(header).numbers(1..);
+    table.push(row(
+        format!("as it is ({})", explanation.policy),
+        &explanation.baseline,
+    ));
+    let mut rows: Vec<_> = trials.iter().map(|trial| (section(trial), trial)).collect();
+    // A run without a fault shows how much of the problem that fault causes, even if it causes none.
+    rows.retain(|(_, trial)| {
+        layout != Layout::Brief
+            || trial.effect != Effect::NoClearGain
+            || matches!(trial.experiment.change, Intervention::WithoutFault { .. })
+    });
+    rows.sort_by_key(|(_, trial)| trial.effect);
+    let mut previous = "";
+    for (name, trial) in &rows {
+        let is_first = std::mem::replace(&mut previous, name) != *name;
+        let change = describe(&trial.experiment);
+        let label = match layout {
+            Layout::Page => match trial.effect {
+                Effect::Helps => format!("Helps: {change}"),
+                Effect::NoClearGain => format!("No clear gain: {change}"),
+                Effect::MoreErrors | Effect::FewerErrors => format!("Mixed: {change}"),
+            },
+            _ if is_first => format!("{name:GROUP_WIDTH$}{change}"),
+            _ => format!("{:GROUP_WIDTH$}{change}", ""),
+        };
+        table.push(row(label, &trial.score));
+        if is_verbose {
+            let options = command_lines(&options(&trial.experiment.assignments), GROUP_WIDTH + 2);
+            for line in options.lines() {
+                table.push_line(format!("{:GROUP_WIDTH$}  {line}", ""));
+            }
+        }
+    }
+    let others = match trials.len() - rows.len() {
+        others @ 1.. => format!(
+            "{}; --verbose lists them.",
+            number::pluralize(others as u64, "change")
+        ),
+        _ => String::new(),
+    };
+    let untried = explanation.untried.iter();
+    let untried =
+        untried.map(|(experiment, reason)| format!("{}, because {reason}", describe(experiment)));
+    let mut facts = Facts::new();
+    if rows.iter().all(|(_, trial)| trial.effect != Effect::Helps) {
+        let gain = percentage(MIN_GAIN);
+        facts.push(
+            "Note",
+            format!("No single change clearly removes {gain} of them without more errors."),
+        );
+    }
+    facts = facts
+        .row("Slow", format!("over {slow}"))
+        .row("No clear gain", others)
+        .rows("Not tried", untried);
+    if is_verbose && !rows.is_empty() {
+        let common = command_lines(&options(&explanation.common), "Reproduce  ".len());
+        facts.push(
+            "Reproduce",
+            format!("Replace --why by these options, and add those of a row:\n{common}"),
+        );
+    }
+    (table, facts)
+}
+
+/// Returns the name of the part of the table that has `trial`.
+const fn section(trial: &Trial) -> &'static str {
+    match (trial.effect, trial.experiment.group) {
+        (Effect::MoreErrors | Effect::FewerErrors, _) => "Mixed",
+        (Effect::NoClearGain, _) => "Others",
+        (Effect::Helps, Group::Settings) => "Settings",
+        (Effect::Helps, Group::View) => "View",
+        (Effect::Helps, Group::Policies) => "Policies",
+        (Effect::Helps, Group::Conditions) => "Conditions",
+        (Effect::Helps, Group::Capacity) => "Capacity",
+    }
+}
+
+/// Formats each override as an option for a shell.
+fn options(assignments: &[Assignment]) -> Vec<String> {
+    let option = |assignment| format!("--set {}", shell_quote(&argument(assignment)));
+    assignments.iter().map(option).collect()
+}

@@ -1,0 +1,350 @@
+//! Describes how load balancers handle a failure. The heading, `lbsim check` and the report share it.
+
+use sim_core::config::{Avoid, EjectionCap, OutlierAction, OutlierDetection, Scenario};
+use sim_core::model::failure::FailureKind;
+use sim_core::settings::one_of::SettingsEnum;
+use sim_core::util::format::unique;
+
+use super::group_indices;
+use super::heading::{Line, Section, Topic};
+use crate::format::number::{duration, percentage, pluralize};
+
+/// A part of a sentence.
+struct Part {
+    /// Its words, in which `{}` stands for `value`. A `; ` at the start of a sentence is dropped.
+    words: &'static str,
+    value: String,
+    /// The scenario keys whose values it states.
+    keys: &'static [&'static str],
+}
+
+const fn part(words: &'static str, value: String, keys: &'static [&'static str]) -> Part {
+    Part { words, value, keys }
+}
+
+const fn phrase(words: &'static str, keys: &'static [&'static str]) -> Part {
+    part(words, String::new(), keys)
+}
+
+/// Describes the failure detection, the server list, and the retries and timeouts. Scenarios of the same
+/// `group` share a line if only values differ, and groups share a line if nothing differs. `name` names the
+/// scenarios of a line.
+pub(super) fn describe<G: PartialEq>(
+    scenarios: &[&Scenario],
+    group: impl Fn(usize) -> G,
+    name: impl Fn(&[usize]) -> Vec<String>,
+) -> [Section; 3] {
+    let section = |topic, describe: fn(&Scenario) -> Vec<Part>| {
+        let all: Vec<Vec<Part>> = scenarios.iter().copied().map(describe).collect();
+        let wording = |index: usize| all[index].iter().map(|part| part.words).collect::<Vec<_>>();
+        let mut texts = vec![String::new(); all.len()];
+        for similar in group_indices(all.len(), |index| (group(index), wording(index))) {
+            let fill = |(place, words): (usize, &str)| {
+                let values = similar.iter().map(|index| all[*index][place].value.clone());
+                words.replace("{}", &join_with_or(&unique(values)))
+            };
+            let text: String = (0..).zip(wording(similar[0])).map(fill).collect();
+            for index in similar {
+                text.trim_start_matches("; ").clone_into(&mut texts[index]);
+            }
+        }
+        let mut groups = group_indices(all.len(), |index| &texts[index]);
+        groups.retain(|same| !all[same[0]].is_empty());
+        let line = |same: Vec<usize>| Line {
+            names: if same.len() < all.len() {
+                name(&same)
+            } else {
+                Vec::new()
+            },
+            text: texts[same[0]].clone(),
+            points: same,
+        };
+        Section {
+            topic,
+            lines: groups.into_iter().map(line).collect(),
+            keys: unique(all.iter().flatten().flat_map(|part| part.keys).copied()),
+        }
+    };
+    [
+        section(Topic::Detection, describe_detection),
+        section(Topic::ServerList, describe_server_list),
+        section(Topic::Retries, describe_retries),
+    ]
+}
+
+/// Joins alternatives: `a, b or c`. Of more than four, only the first and the last remain.
+pub(super) fn join_with_or(texts: &[String]) -> String {
+    match texts {
+        [first, _, _, _, .., last] => format!("{first}, ... or {last}"),
+        [first @ .., last] if !first.is_empty() => format!("{} or {last}", first.join(", ")),
+        _ => texts.concat(),
+    }
+}
+
+fn describe_detection(scenario: &Scenario) -> Vec<Part> {
+    if scenario.reports.oracle {
+        return vec![phrase("immediate (`view.oracle`)", &["view.oracle"])];
+    }
+    let (heartbeat, mut parts) = (&scenario.heartbeat, Vec::new());
+    if heartbeat.is_on
+        && let Some(ns) = heartbeat.failure_timeout_ns
+    {
+        let words = "down after {} without a heartbeat (`heartbeat.failure_timeout`)";
+        parts.push(part(words, duration(ns), &["heartbeat.failure_timeout"]));
+    }
+    match scenario.health.health_checks {
+        Some(checks) if checks.max_detection_ns().is_some() => {
+            let [interval, timeout] = [checks.interval_ns, checks.timeout_ns].map(duration);
+            let (kind, fall) = (checks.kind.word().to_owned(), checks.fall.to_string());
+            parts.extend([
+                part("; {} checks", kind, &["health_checks.kind"]),
+                part(" every {}", interval, &["health_checks.interval"]),
+                part(", timeout {}", timeout, &["health_checks.timeout"]),
+                part(
+                    ", down after {} failed checks",
+                    fall,
+                    &["health_checks.fall"],
+                ),
+                phrase(" (`health_checks`)", &[]),
+            ]);
+        }
+        Some(_) => parts.push(phrase("; down when a connection breaks", &[])),
+        None => {}
+    }
+    if let Some(ejection) = &scenario.health.outlier_detection {
+        parts.extend(describe_ejection(ejection, scenario));
+    }
+    if let Some((max_fails, timeout_ns)) = scenario.policy.failure_limit() {
+        let failures = pluralize(max_fails.into(), "failure");
+        parts.extend([
+            part("; skipped for {}", duration(timeout_ns), &["fail_timeout"]),
+            part(" after {} (`max_fails`)", failures, &["max_fails"]),
+        ]);
+    }
+    if parts.is_empty() {
+        parts.push(phrase("nothing marks a server as down", &[]));
+    }
+    parts
+}
+
+fn describe_ejection(ejection: &OutlierDetection, scenario: &Scenario) -> Vec<Part> {
+    const RULE_KEYS: &[&str] = &[
+        "outlier_detection.consecutive_failures",
+        "outlier_detection.consecutive_gateway_failures",
+        "outlier_detection.success_rate",
+    ];
+    let when = match ejection.window_ns {
+        Some(ns) => format!("within {}", duration(ns)),
+        None => "in a row".to_owned(),
+    };
+    let mut rules = Vec::new();
+    for (limit, noun) in [
+        (ejection.consecutive_failures, "error"),
+        (ejection.consecutive_gateway_failures, "gateway error"),
+    ] {
+        if limit > 0 {
+            rules.push(format!("{} {when}", pluralize(limit.into(), noun)));
+        }
+    }
+    if ejection.success_rate.is_some() {
+        rules.push("a low success rate".to_owned());
+    }
+    if rules.is_empty() {
+        return Vec::new();
+    }
+    if ejection.action != OutlierAction::Eject {
+        return vec![part("; sooner after {}", rules.join(" or "), RULE_KEYS)];
+    }
+    let mut parts = vec![part("; ejected after {}", rules.join(" or "), RULE_KEYS)];
+    if ejection.max_ejected < 1.0 {
+        let (share, keys) = (ejection.max_ejected, &["outlier_detection.max_ejected"]);
+        parts.push(part("; at most {} of the servers", percentage(share), keys));
+        if ejection.cap == EjectionCap::Never && scenario.subset.is_none() {
+            let servers = share * f64::from(scenario.configured_count());
+            // The product of 0.29 and 100 is slightly below 29.
+            let servers = (servers + 1e-9).floor();
+            parts.push(part(", which is {}", servers.to_string(), &[]));
+        }
+        parts.push(phrase(" (`outlier_detection.max_ejected`)", &[]));
+    }
+    parts
+}
+
+/// Returns nothing if the servers announce themselves to the load balancers in heartbeats.
+fn describe_server_list(scenario: &Scenario) -> Vec<Part> {
+    let (discovery, keys) = (&scenario.health.discovery, &["discovery.delay"]);
+    let delay = discovery.delay_ns.map(duration);
+    if scenario.has_registry() {
+        return match delay {
+            Some(delay) => vec![part(
+                "from a registry, {} late (`discovery.delay`)",
+                delay,
+                keys,
+            )],
+            None => vec![phrase("from a registry", &[])],
+        };
+    }
+    if scenario.heartbeat.is_on {
+        return Vec::new();
+    }
+    let Some(delay) = delay else {
+        return vec![phrase("static (`discovery.delay`)", keys)];
+    };
+    let crashes = if discovery.reports_crashes {
+        ", drops servers that exit"
+    } else {
+        ", keeps crashed servers (`discovery.crashes`)"
+    };
+    vec![
+        part("updated after {} (`discovery.delay`)", delay, keys),
+        phrase(crashes, &["discovery.crashes"]),
+    ]
+}
+
+fn describe_retries(scenario: &Scenario) -> Vec<Part> {
+    let attempts = &scenario.workload.attempts;
+    let (retries, keys) = (&attempts.retries, &["workload.retries.max"]);
+    let tries_all = retries.avoid == Avoid::Tried
+        && retries.max.saturating_add(1) >= scenario.scheduled_count();
+    let mut parts = vec![match retries.max {
+        0 => phrase("none", keys),
+        _ if tries_all => phrase("until all servers were tried", keys),
+        max => part("up to {}", max.to_string(), keys),
+    }];
+    if retries.max > 0 {
+        let cannot_occur =
+            |kind| kind == FailureKind::TimedOut && retries.attempt_timeout_ns.is_none();
+        let is_retried = |kind| retries.on.contains(&kind) || cannot_occur(kind);
+        if !FailureKind::ALL.into_iter().all(is_retried) {
+            let name = |kind: &FailureKind| kind.word().replace('_', " ");
+            let kinds = join_with_or(&retries.on.iter().map(name).collect::<Vec<_>>());
+            parts.push(part(" (if {})", kinds, &["workload.retries.on"]));
+        }
+        let budget = match retries.budget_ppm {
+            Some(ppm) => Some(percentage(f64::from(ppm) / 1e6)),
+            None if scenario.policy.system().is_none() => Some("off".to_owned()),
+            // A proxy may have other limits instead.
+            None => None,
+        };
+        parts.extend(budget.map(|text| part(", budget {}", text, &["workload.retries.budget"])));
+    }
+    let mut proxy_timeout_ns = attempts.proxy_timeout_ns;
+    if proxy_timeout_ns == attempts.timeout_ns {
+        proxy_timeout_ns = None;
+    }
+    #[rustfmt::skip]
+    let timeouts: [(_, _, &'static [&'static str]); 4] = [
+        ("; connect timeout {}", retries.connect_timeout_ns, &["workload.retries.connect_timeout"]),
+        ("; attempt timeout {}", retries.attempt_timeout_ns, &["workload.retries.attempt_timeout"]),
+        ("; proxy timeout {}", proxy_timeout_ns, &["workload.proxy_timeout"]),
+        ("; client timeout {}", attempts.timeout_ns, &["workload.timeout"]),
+    ];
+    if timeouts.iter().all(|(_, ns, _)| ns.is_none()) {
+        let keys = &["workload.timeout", "workload.retries.attempt_timeout"];
+        parts.push(phrase("; no timeout", keys));
+    }
+    for (words, timeout_ns, keys) in timeouts {
+        parts.extend(timeout_ns.map(|ns| part(words, duration(ns), keys)));
+    }
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_runner::study::Study;
+
+    use super::*;
+    use crate::analysis::test_points::scenario;
+    use crate::describe::heading::Heading;
+
+    /// Describes one scenario per entry of `changes`. Those with the same policy are a group.
+    fn heading(changes: &[&str]) -> Heading {
+        let studies: Vec<_> = changes.iter().map(|change| scenario(change)).collect();
+        let all: Vec<&Scenario> = studies.iter().map(Study::first).collect();
+        let policy = |index: usize| all[index].policy.name().to_owned();
+        Heading::new(describe(&all, policy, |same| {
+            unique(same.iter().copied().map(policy))
+        }))
+    }
+
+    #[test]
+    fn each_setting_has_its_words() {
+        for (changes, expected) in [
+            (
+                "heartbeat = 'off'",
+                "Detection: nothing marks a server as down",
+            ),
+            ("policy = 'envoy'", "Server list: static"),
+            ("policy = 'envoy'", "at most 10% of the servers, which is 0"),
+            ("policy = 'envoy'\nservers.0.count = 10", "which is 1"),
+            (
+                "policy = 'envoy'\ndiscovery.delay = '2s'",
+                "updated after 2 s (`discovery.delay`), keeps crashed",
+            ),
+            ("policy = 'nginx'", "skipped for 10 s after 1 failure"),
+            (
+                "policy = { nginx_least_conn.max_fails = 3 }",
+                "after 3 failures",
+            ),
+            (
+                "policy = { nginx.max_fails = 0 }",
+                "nothing marks a server as down",
+            ),
+            ("", "Retries: none; no timeout"),
+            (
+                "workload.retries = { max = 2, attempt_timeout = '1s', budget = '20%' }",
+                ", budget 20%; attempt timeout 1 s",
+            ),
+        ] {
+            let text = heading(&[changes]).to_lines("").join("\n");
+            assert!(text.contains(expected), "{changes}: {text}");
+        }
+    }
+
+    #[test]
+    fn the_values_of_one_policy_share_a_line_and_other_policies_are_named() {
+        let changes = ["", "heartbeat.interval = '1s'", "policy = 'nginx'"];
+        assert_eq!(
+            heading(&changes).to_lines("")[..3],
+            [
+                "Detection:",
+                "  random: down after 350 ms or 3.5 s without a heartbeat (`heartbeat.failure_timeout`)",
+                "  nginx: skipped for 10 s after 1 failure (`max_fails`)",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_key_is_stated_only_if_a_sentence_has_its_value() {
+        for (changes, key, is_stated) in [
+            ("", "heartbeat.failure_timeout", true),
+            ("", "heartbeat.interval", false),
+            ("", "workload.timeout", true),
+            ("policy = 'nginx'", "workload.timeout", false),
+            ("policy = 'nginx'", "policy.nginx.max_fails", true),
+            ("policy = 'envoy'", "outlier_detection.base_time", false),
+        ] {
+            assert_eq!(
+                heading(&[changes]).states(key),
+                is_stated,
+                "{changes}: {key}"
+            );
+        }
+    }
+
+    #[test]
+    fn every_stated_key_exists() {
+        let changes = [
+            "policy = 'envoy'\ndiscovery.delay = '1s'",
+            "policy = 'nginx'",
+            "design = 'health_checks'\nworkload.timeout = '1s'\nworkload.retries.max = 1",
+            "view.oracle = true",
+        ];
+        for section in heading(&changes).sections {
+            for key in section.keys.iter().filter(|key| key.contains('.')) {
+                let mut declared = lbsim_runner::study::KEYS.iter();
+                assert!(declared.any(|declared| declared.path == *key), "{key}");
+            }
+        }
+    }
+}
