@@ -61,10 +61,16 @@ pub fn question(report: &Report) -> String {
     let mut versions = periods::list_versions(report);
     versions.retain(|faults| !faults.is_empty());
     match &versions[..] {
-        [faults] if faults.len() == 1 => format!("{}. {question}", faults[0]),
+        [faults] if faults.len() == 1 => format!("{}. {question}", capitalize(&faults[0])),
         [faults] => format!("There are {} faults. {question}", faults.len()),
         _ => question,
     }
+}
+
+fn capitalize(text: &str) -> String {
+    let mut characters = text.chars();
+    let first = characters.next().into_iter().flat_map(char::to_uppercase);
+    first.chain(characters).collect()
 }
 
 /// Answers the [`question`] with measurements: the capacity limit if there is one, and otherwise the best
@@ -209,10 +215,22 @@ fn describe_extremes(report: &Report, extremes: &Extremes) -> Vec<String> {
         None => ["Lowest", "Highest"],
     };
     let mean = |point: usize| report.rows[point].mean(metric);
+    let outcome = |point: usize| {
+        let row = &report.rows[point];
+        let is_final = row.cell(metric).map(|cell| cell.is_final());
+        (
+            mean(point),
+            is_final,
+            row.downtime.map(|time| time.median_s),
+        )
+    };
+    if (0..report.rows.len()).all(|point| outcome(point) == outcome(0)) {
+        return vec![format!("Result: {} in every case.", value(0))];
+    }
     let uncertain = match (&best[..], &worst[..], &unranked[..]) {
         ([], [last], [first, ..]) => Some((
             [*first, *last],
-            "No value is final, so a longer run could change the order.",
+            "The best value is not final, so a longer run could change the order.",
         )),
         ([first, .., last], [], []) if mean(*first) != mean(*last) => Some((
             [*first, *last],
@@ -239,14 +257,9 @@ fn describe_extremes(report: &Report, extremes: &Extremes) -> Vec<String> {
         let Some(&first) = points.first() else {
             continue;
         };
-        let downtime_s = |point: usize| report.rows[point].downtime.map(|time| time.median_s);
-        let is_equal =
-            |point: &usize| mean(*point) == mean(first) && downtime_s(*point) == downtime_s(first);
+        let is_equal = |point: &usize| outcome(*point) == outcome(first);
         let (mut equal, mut ties): (Vec<usize>, Vec<usize>) =
             points.iter().copied().partition(is_equal);
-        if equal.len() == report.rows.len() {
-            return vec![format!("Result: {} in every case.", value(first))];
-        }
         if list_short_names(report, &equal).is_none() {
             (equal, ties) = (vec![first], points[1..].to_vec());
         }
@@ -370,7 +383,7 @@ mod tests {
         for (runs, expected) in [
             (
                 "a,10,1,5 b,20,1,5",
-                "Best so far: p99 latency > 10 ms with a. Worst so far: p99 latency > 20 ms with b. No value is final, so a longer run could change the order.",
+                "Best so far: p99 latency > 10 ms with a. Worst so far: p99 latency > 20 ms with b. The best value is not final, so a longer run could change the order.",
             ),
             (
                 "a,10,1 a,20,1 b,19,1 b,13,1 c,50,1 c,60,1",
@@ -380,6 +393,10 @@ mod tests {
             (
                 "a,20,1 b,10,1 c,10,1",
                 "Best in a single run: p99 latency 10 ms with b and c. Worst: p99 latency 20 ms with a.",
+            ),
+            (
+                "a,10,1,5 b,10,1,5",
+                "Result: p99 latency > 10 ms in every case.",
             ),
             ("a,10,1 b,10,1", "Result: p99 latency 10 ms in every case."),
             (

@@ -15,7 +15,7 @@ pub struct Extremes {
     /// The metric that ranks the points.
     pub metric: &'static Metric,
     /// The point with the best final value, followed by the points that cannot be told from it. Empty if no
-    /// value is final.
+    /// value is final, or if each final latency comes with clearly more errors than a lower bound ahead of it.
     pub best: Vec<usize>,
     /// The point with the worst value, which can be a bound, followed by the points that cannot be told
     /// from it. Empty if that point is among `best`.
@@ -57,7 +57,12 @@ impl Extremes {
                     && could_be_equal(&points[worse.0], &points[better.0], metric)
         };
         let errors = |point: usize| hidden_share(&points[point], metric);
-        let error_rates = finals.iter().map(|(point, _)| errors(*point));
+        // A final latency is not the best if a point with fewer errors is ahead of it, even with a bound.
+        let ahead = ranking.iter().take_while(|(_, _, is_final)| !is_final);
+        let rivals = ahead
+            .map(|(point, ..)| point)
+            .chain(finals.iter().map(|(point, _)| point));
+        let error_rates = rivals.map(|point| errors(*point));
         let lowest_rate = error_rates.fold(f64::INFINITY, f64::min);
         let is_eligible = |point: usize| !is_clearly_higher(errors(point), lowest_rate);
         let leader = finals.iter().position(|(point, _)| is_eligible(*point));
@@ -134,5 +139,7 @@ mod tests {
     fn a_latency_with_clearly_more_errors_is_not_the_best() {
         assert_eq!(rank("a,10,0.9 b,20,1 c,30,1"), ["b", "c", "", "a"]);
         assert_eq!(rank("a,10,0.9991 b,20,1"), ["a", "b", "", ""]);
+        assert_eq!(rank("a,10,1,5 b,20,0.9"), ["", "b", "a", ""]);
+        assert_eq!(rank("a,30,1,5 b,20,0.9"), ["b", "a", "", ""]);
     }
 }
