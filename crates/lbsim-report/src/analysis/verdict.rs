@@ -23,7 +23,7 @@ const MORE_RUNS_FACTOR: usize = 4;
 pub enum Doubt {
     /// The servers cannot keep up, so the value depends on the length of the run.
     Overload,
-    /// A fault repeats until the run ends, so its harm grows with the length of the run.
+    /// A fault repeats until the run ends, so its impact grows with the length of the run.
     EndlessFault,
     /// The service has not recovered. It may in a run of `duration_ns`, if that is set.
     NotRecovered { duration_ns: Option<Nanos> },

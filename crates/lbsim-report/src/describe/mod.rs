@@ -1,11 +1,11 @@
 //! The words and the tables that the screen, the figure, the HTML report and the page share.
 
-pub mod answer;
 pub mod assertions;
 pub mod commands;
 pub mod experiments;
 mod handling;
 pub mod heading;
+pub mod headline;
 pub mod labels;
 pub mod notes;
 pub mod periods;

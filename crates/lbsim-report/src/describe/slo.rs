@@ -204,7 +204,7 @@ pub fn describe_failures(report: &Report, failures: &[SloFailure]) -> String {
         .to_string()
 }
 
-/// Says why a verdict is unclear, and how to settle it.
+/// Says why a verdict is unclear, and how to get a clear verdict.
 pub(super) fn describe_doubt(doubt: Doubt) -> String {
     let cause = match doubt {
         Doubt::Overload => {

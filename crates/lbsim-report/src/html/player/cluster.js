@@ -11,7 +11,7 @@ const [ATTEMPT, FAILURE, HEARTBEAT, GOSSIP, DOWN_REPORT, HEALTH_CHECK] = [0, 1, 
 const SERVER_TRANSIT_S = 0.8,
   NODE_TRANSIT_S = 0.5;
 /**
- * For each kind of message, its `transit_s`, and the most `marks` that a side shows at once on
+ * For each kind of message, its `transit_s`, and the most `marks` that a side shows at one time on
  * average. With more, the eye cannot follow a single mark. Failures are sampled like attempts.
  */
 const MESSAGE_KINDS = Object.assign([], {

@@ -1,4 +1,4 @@
-//! The question of a report, and its answer.
+//! The top of a report: the question in its title, and the measurements and verdicts below that title.
 
 use lbsim_runner::files;
 use lbsim_runner::slo::SloVerdict;
@@ -10,7 +10,7 @@ use crate::analysis::comparison::{CapacityAxis, Extremes};
 use crate::analysis::report::{Cell, Report, Row};
 use crate::format::{join_with_and, metrics, number, style};
 
-/// More names of points than these are replaced by their number, to keep the answer short.
+/// More names of points than these are replaced by their number, to keep the result short.
 const MAX_NAMES: usize = 4;
 /// The same for names that consist of the values of several axes.
 const MAX_COMPOUND_NAMES: usize = 2;
@@ -372,14 +372,14 @@ mod tests {
     use crate::analysis::comparison::fixtures::results_from_csv;
 
     /// Each run is `policy,p99,success rate`, and then how long an unfinished request has waited, if any.
-    fn answer(runs: &str) -> String {
+    fn measure(runs: &str) -> String {
         let header = "policy,latency_ms_p99,success_rate,unfinished_ms_min";
         let results = results_from_csv(&format!("{header}\n{}", runs.replace(' ', "\n")));
         style::plain(&measurements(&Report::new(&results)).join(" "))
     }
 
     #[test]
-    fn the_answer_is_the_best_and_the_worst_value_with_their_points() {
+    fn the_result_is_the_best_and_the_worst_value_with_their_points() {
         for (runs, expected) in [
             (
                 "a,10,1,5 b,20,1,5",
@@ -412,7 +412,7 @@ mod tests {
                 "Best in a single run: p99 latency 20 ms with b. Faster, but with more errors: p99 latency 10 ms (error rate 10%) with a.",
             ),
         ] {
-            assert_eq!(answer(runs), expected);
+            assert_eq!(measure(runs), expected);
         }
     }
 
@@ -434,7 +434,7 @@ mod tests {
     fn many_ties_are_counted() {
         let ties = |count: usize| {
             let runs: Vec<_> = (1..=count).map(|index| format!("p{index},10,1")).collect();
-            answer(&format!("{} slow,20,1", runs.join(" ")))
+            measure(&format!("{} slow,20,1", runs.join(" ")))
         };
         assert!(ties(MAX_NAMES).contains("with p1, p2, p3 and p4."));
         assert!(ties(MAX_NAMES + 2).contains("with p1. Tied: 5 of 7 cases."));
