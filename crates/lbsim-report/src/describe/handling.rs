@@ -76,6 +76,13 @@ pub(super) fn describe<G: PartialEq>(
 pub(super) fn join_with_or(texts: &[String]) -> String {
     match texts {
         [first, _, _, _, .., last] => format!("{first}, ... or {last}"),
+        _ => join_all_with_or(texts),
+    }
+}
+
+/// Like [`join_with_or`], but leaves nothing out.
+fn join_all_with_or(texts: &[String]) -> String {
+    match texts {
         [first @ .., last] if !first.is_empty() => format!("{} or {last}", first.join(", ")),
         _ => texts.concat(),
     }
@@ -217,7 +224,7 @@ fn describe_retries(scenario: &Scenario) -> Vec<Part> {
         let is_retried = |kind| retries.on.contains(&kind) || cannot_occur(kind);
         if !FailureKind::ALL.into_iter().all(is_retried) {
             let name = |kind: &FailureKind| kind.word().replace('_', " ");
-            let kinds = join_with_or(&retries.on.iter().map(name).collect::<Vec<_>>());
+            let kinds = join_all_with_or(&retries.on.iter().map(name).collect::<Vec<_>>());
             parts.push(part(" (if {})", kinds, &["workload.retries.on"]));
         }
         let budget = match retries.budget_ppm {
@@ -291,6 +298,10 @@ mod tests {
                 "nothing marks a server as down",
             ),
             ("", "Retries: none; no timeout"),
+            (
+                "workload.retries = { max = 1, on = ['refused', 'lost', 'failed', 'timed_out', 'full'] }",
+                "(if refused, lost, failed, timed out or full)",
+            ),
             (
                 "workload.retries = { max = 2, attempt_timeout = '1s', budget = '20%' }",
                 ", budget 20%; attempt timeout 1 s",
