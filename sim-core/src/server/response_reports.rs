@@ -7,7 +7,6 @@
 use super::ServerSnapshot;
 use super::heartbeat_faults::apply_lie;
 use crate::config::fault_schedule::HeartbeatChange;
-use crate::messages::Status;
 use crate::messages::load_signal::{ResponseReport, SignalMessage};
 use crate::params::RunParams;
 use crate::util::ids::ServerId;
@@ -24,7 +23,8 @@ pub(crate) struct ResponseReporter {
 }
 
 impl ResponseReporter {
-    /// Returns the report of a response with `status` that `server` sends at `at_ns`.
+    /// Returns the report of a response that `server` sends at `at_ns`. `was_served` says whether a
+    /// worker has just finished the request, successfully or not.
     ///
     /// The worker that has completed the request does not count as active, even if it takes the next
     /// one from the queue. Otherwise a node would send requests until a report says "full", and then get
@@ -34,11 +34,11 @@ impl ResponseReporter {
         params: &RunParams,
         server: ServerId,
         snapshot: ServerSnapshot,
-        status: Status,
+        was_served: bool,
         at_ns: Nanos,
     ) -> ResponseReport {
         let mut heartbeat = snapshot.to_heartbeat(server, at_ns / params.context.ticks.quantum_ns);
-        if status == Status::Ok {
+        if was_served {
             let values = &mut heartbeat.values;
             values.active = values.active.min(values.capacity.saturating_sub(1));
         }

@@ -41,7 +41,7 @@ columns! {
     admitted_total: "attempts" = server.admitted;
     /// Attempts rejected because the server was full.
     full_total: "attempts" = server.full;
-    /// Attempts served to the end.
+    /// Attempts served successfully.
     completed_total: "attempts" = server.completed;
     /// Admitted attempts that were lost in a crash.
     lost_total: "attempts" [Faults] = server.lost;
@@ -51,7 +51,7 @@ columns! {
     cancelled_total: "attempts" [AbandonedAttempts] = server.cancelled;
     /// Attempts that found the server down.
     arrived_dead_total: "attempts" [Faults] = server.arrived_dead;
-    /// Attempts to which the server immediately returned an error.
+    /// Attempts to which the server returned an error.
     failed_total: "attempts" [Faults] = server.failed;
     /// Attempts in service when the run ended.
     active_end: "attempts" = server.active;
