@@ -396,7 +396,7 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     };
     page.wait(&format!(
         "animation.results && {} === 'haproxy: 3, round_robin: 0'",
-        shown("Retries")
+        shown("Load balancer retries")
     ));
     assert_eq!(
         page.run(&shown("Heartbeat interval")),
