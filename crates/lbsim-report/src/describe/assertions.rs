@@ -15,7 +15,7 @@ pub fn describe(assertion: &Assertion) -> String {
         comparison,
         bound,
         mean,
-        is_worsening,
+        is_censored,
         no_response,
         pass,
     } = assertion;
@@ -25,8 +25,8 @@ pub fn describe(assertion: &Assertion) -> String {
     let remark = match no_response {
         Some(NoResponse::MostFailed) => ", but most requests failed",
         Some(_) => ", which is the timeout",
-        None if *is_worsening && is_success_rate => " and still falling",
-        None if *is_worsening => " and still growing",
+        None if *is_censored && is_success_rate => " and still falling",
+        None if *is_censored => " and still growing",
         None => "",
     };
     let result = if *pass {
