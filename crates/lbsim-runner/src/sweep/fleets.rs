@@ -10,7 +10,8 @@ use sim_core::config::ConfigError;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Value, join, path_covers};
 
-use super::file::{Axis, POLICY, SweepFile, VARIANT};
+use super::changes::{POLICY, VARIANT};
+use super::file::{Axis, SweepFile};
 use super::values::parse_value;
 use crate::error::ConfigResult;
 

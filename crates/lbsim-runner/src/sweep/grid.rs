@@ -12,8 +12,8 @@ use sim_core::settings::did_you_mean;
 use sim_core::util::format::unique;
 
 use super::audit::SettingsAudit;
-use super::changes::{Change, ChangeValue};
-use super::file::{POLICY, PointRule, SweepFile, sweep_error};
+use super::changes::{Change, ChangeValue, POLICY, sweep_error};
+use super::file::{PointRule, SweepFile};
 use crate::error::ConfigResult;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
