@@ -8,11 +8,11 @@ use crate::fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
 use crate::study::{Document, assign};
 use sim_core::config::ConfigError;
 use sim_core::settings::toml_tree::format_key;
-use sim_core::settings::{Value, join, path_covers};
+use sim_core::settings::{Value, path_covers};
 
 use super::changes::{POLICY, VARIANT};
 use super::file::{Axis, SweepFile};
-use super::values::parse_value;
+use super::values::flatten_settings;
 use crate::error::ConfigResult;
 
 /// The value of `base` in a sweep file that selects the generated fleets instead of a scenario
@@ -79,20 +79,7 @@ impl Candidate {
     }
 
     fn settings(&self) -> Vec<String> {
-        list_settings("", &self.table)
-    }
-}
-
-/// Flattens `value` into texts of the form `dotted.key=value`. `path` is the dotted path of
-/// `value`.
-fn list_settings(path: &str, value: &Value) -> Vec<String> {
-    match value {
-        Value::Table(entries) if path.is_empty() || !entries.is_empty() => entries
-            .iter()
-            .flat_map(|entry| list_settings(&join(path, &entry.key), &entry.node))
-            .collect(),
-        Value::Text(text) if parse_value(text) == *value => vec![format!("{path}={text}")],
-        _ => vec![format!("{path}={value:#}")],
+        flatten_settings("", &self.table)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Parses the values that a sweep tries for a key: numbers with units, lists and ranges.
 
 use sim_core::settings::units::{format_duration, parse_duration};
-use sim_core::settings::{RawRate, Value, parse_rate};
+use sim_core::settings::{RawRate, Value, join, parse_rate};
 use sim_core::util::time::MILLISECOND;
 
 /// The syntax of a range, for error messages.
@@ -180,6 +180,19 @@ pub fn parse_value(text: &str) -> Value {
     match text.parse::<toml::Value>() {
         Ok(value) => (&value).into(),
         Err(_) => text.into(),
+    }
+}
+
+/// Flattens `value` into texts of the form `dotted.key=value`. `path` is the dotted path of
+/// `value`. A string gets quotes only if it would otherwise be read as another type.
+pub(super) fn flatten_settings(path: &str, value: &Value) -> Vec<String> {
+    match value {
+        Value::Table(entries) if path.is_empty() || !entries.is_empty() => entries
+            .iter()
+            .flat_map(|entry| flatten_settings(&join(path, &entry.key), &entry.node))
+            .collect(),
+        Value::Text(text) if parse_value(text) == *value => vec![format!("{path}={text}")],
+        _ => vec![format!("{path}={value:#}")],
     }
 }
 
