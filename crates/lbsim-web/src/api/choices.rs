@@ -18,6 +18,9 @@ pub(super) struct Choices<'s> {
     tour: toml::Value,
     /// The scenarios that the tour uses in addition to the bundled examples, by name.
     tour_scenarios: toml::Value,
+    /// The Markdown of the guide to which the tour links at its end. `lbsim ui` has no other
+    /// documentation to link to, because it works offline.
+    guide: &'static str,
 }
 
 #[derive(Serialize)]
@@ -51,6 +54,7 @@ impl<'s> Choices<'s> {
             examples: examples(),
             tour: tour.remove("step").expect("tour.toml has steps"),
             tour_scenarios: tour.remove("scenarios").expect("tour.toml has scenarios"),
+            guide: include_str!("../../guide.txt"),
         }
     }
 }

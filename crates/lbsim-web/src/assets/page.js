@@ -88,6 +88,9 @@ async function start() {
   const choices = await (await callApi('/choices')).json();
   ({ policies, examples, tour } = choices);
   tourScenarios = choices.tour_scenarios;
+  guideUrl = isSite
+    ? 'docs/guides/your-system.html'
+    : URL.createObjectURL(new Blob([choices.guide], { type: 'text/plain;charset=utf-8' }));
   initToolbar();
   initSliders();
   initSharing();

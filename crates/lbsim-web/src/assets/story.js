@@ -4,6 +4,8 @@
 
 let tour = [],
   tourScenarios;
+/** The address of the guide "Model your own system", to which the last step links. */
+let guideUrl;
 const isStory = () => document.body.dataset.view === 'story';
 
 /** Returns the first paragraph of the comment at the top of a scenario file. */
@@ -38,6 +40,11 @@ function showStep(stepIndex) {
   const step = tour[stepIndex],
     toml = tourScenarios[step.scenario] ?? examples.find(({ name }) => name === step.scenario).toml;
   const reveal = showStory({ ...step, toml });
+  const isLast = stepIndex + 1 === tour.length;
+  if (isLast) {
+    const link = createElement('a', { href: guideUrl, target: '_blank' }, 'Model your own system');
+    $('#story-text').append(createElement('p', {}, 'The documentation continues with ', link, '.'));
+  }
   $('#steps').replaceChildren(
     ...tour.map(({ title }, index) =>
       createElement('a', {
@@ -49,10 +56,9 @@ function showStep(stepIndex) {
       }),
     ),
   );
-  const next =
-    stepIndex + 1 < tour.length
-      ? createElement('a', { className: 'main', href: `#tour-${stepIndex + 2}` }, 'Next step')
-      : createElement('button', { className: 'main', onclick: chooseExample }, 'Open an example');
+  const next = isLast
+    ? createElement('button', { className: 'main', onclick: chooseExample }, 'Open an example')
+    : createElement('a', { className: 'main', href: `#tour-${stepIndex + 2}` }, 'Next step');
   const openStepFleet = () => openFleet(current);
   // A reader who only presses Next must not skip the point of the step.
   const revealButton = createElement(

@@ -12,6 +12,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::chromium::{Browser, DRAWN, PHONE, Process};
+use crate::sandbox::Sandbox;
 
 const LBSIM: &str = env!("CARGO_BIN_EXE_lbsim");
 const SCENARIO: &str = r#"
@@ -277,6 +278,18 @@ fn press_only_next(page: &mut Browser) {
     page.wait("story.title === tour.at(-1).title");
 }
 
+/// The last step gives a valid command, and links to the guide.
+fn leave_the_tour(page: &mut Browser) {
+    let command = page.run("$('#story-text p:has(a)').previousSibling.textContent");
+    let arguments = command
+        .as_str()
+        .and_then(|text| text.strip_prefix("lbsim run "));
+    Sandbox::with_files(&[]).stdout(&format!("check {}", arguments.expect("a command")));
+    let link = page.run("$('#story-text a').href");
+    page.call("Page.navigate", json!({ "url": link }));
+    page.wait("document.body?.textContent.startsWith('# Model your own system')");
+}
+
 /// A new user can click through the tour to the examples.
 #[test]
 #[ignore = "needs chromium"]
@@ -299,6 +312,10 @@ fn the_tour_leads_to_the_examples() {
     // The search for a policy lists an exact match first.
     page.run("choosePolicy(0); $('#choose input').value = 'haproxy'; $('#choose input').oninput()");
     assert_eq!(page.run("$('#choose .list b').textContent"), "haproxy");
+
+    page.run("$('#choose').close(); location.hash = `tour-${tour.length}`");
+    page.wait("isStory() && story.title === tour.at(-1).title");
+    leave_the_tour(&mut page);
     assert_eq!(page.console, [""; 0]);
 }
 
