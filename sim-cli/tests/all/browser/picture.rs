@@ -84,6 +84,8 @@ fn the_default_fleet_has_one_scale_and_few_marks_that_keep_clear_of_the_queues()
     let folder = tempfile::tempdir().expect("a folder");
     let (_server, mut page) = open_paused(folder.path(), "fleet");
     assert_eq!(page.run("animation.name"), "fleet");
+    let about = "/^Load balancers spread [^.]*\\.\\s*$/.test($('#about p').textContent)";
+    assert_eq!(page.run(about), true, "the description is one sentence");
     page.run(RECORD);
 
     // 5,600 req/s that are visible for 0.8 s make 9 dots of 500 requests.
