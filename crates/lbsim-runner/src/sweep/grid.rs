@@ -15,6 +15,7 @@ use super::audit::SettingsAudit;
 use super::changes::{Change, ChangeValue, POLICY, sweep_error};
 use super::file::{PointRule, SweepFile};
 use crate::error::ConfigResult;
+use crate::study::Study;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
 const MAX_COMBINATIONS: u64 = 1_000_000;
@@ -41,6 +42,9 @@ pub struct PlannedPoint {
     /// The index in [`Plan::specs`](super::plan::Plan::specs) of the scenario that is simulated for
     /// this point.
     pub spec: u32,
+    /// The resolved scenario file of this point. Points that share their runs can still differ in
+    /// their SLO.
+    pub study: Arc<Study>,
     /// The index of the baseline point that this point is compared with, or `None` if there is no
     /// such point. A baseline point refers to itself.
     pub baseline: Option<u32>,
