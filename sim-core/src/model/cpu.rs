@@ -265,7 +265,7 @@ impl<Id: Copy + PartialEq> Cpu<Id> {
 
     /// Returns the CPU time from the start of the run to `at_ns`, divided by the number of cores.
     pub(crate) fn busy_per_core_ns(&self, at_ns: Nanos) -> Nanos {
-        let uncounted_ns = self.running.len() as u64 * (at_ns - self.counted_until_ns);
+        let uncounted_ns = self.running.len() as u64 * at_ns.saturating_sub(self.counted_until_ns);
         self.params.elapsed_ns(self.total_busy_ns + uncounted_ns)
     }
 }

@@ -17,6 +17,8 @@ pub(crate) struct Cores {
     running: Vec<(u64, Nanos)>,
     /// The start and the end of every slice that has ended.
     past_slices_ns: Vec<(Nanos, Nanos)>,
+    /// The total length of `past_slices_ns`, which is too slow to sum for every response.
+    past_busy_ns: Nanos,
     /// The CPU time that was charged and that no past period has paid for.
     pub(crate) charged_ns: Nanos,
     /// The number of periods whose quota has been deducted from `charged_ns`.
@@ -71,6 +73,7 @@ impl Server<'_> {
         if let Some(index) = index {
             let (_, start_ns) = cores.running.remove(index);
             cores.past_slices_ns.push((start_ns, at_ns));
+            cores.past_busy_ns += at_ns - start_ns;
         }
         index.is_some()
     }
@@ -103,6 +106,14 @@ impl Server<'_> {
     fn slices_ns(&self, at_ns: Nanos) -> impl Iterator<Item = (Nanos, Nanos)> {
         let current = self.cores.running.iter().map(move |slice| (slice.1, at_ns));
         current.chain(self.cores.past_slices_ns.iter().copied())
+    }
+
+    /// Returns the CPU time up to `at_ns` divided by the number of cores, if the server has `cores`.
+    pub(crate) fn busy_per_core_ns(&self, at_ns: Nanos) -> Option<Nanos> {
+        let cpu = self.cpu()?;
+        let running = self.cores.running.iter();
+        let running_ns: Nanos = running.map(|(_, start_ns)| at_ns - start_ns).sum();
+        Some(cpu.elapsed_ns(self.cores.past_busy_ns + running_ns))
     }
 
     /// Returns the CPU time within the measurement window, up to `at_ns`.

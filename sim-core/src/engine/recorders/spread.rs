@@ -41,6 +41,7 @@ mod tests {
             lifecycle,
             latency_ns: 0.0,
             up,
+            busy_per_core_ns: None,
         };
         let (serving, down) = ((true, Lifecycle::Serving), (false, Lifecycle::Serving));
         let draining = (true, Lifecycle::Draining);

@@ -584,8 +584,17 @@ fn window_ns(scenario: &Scenario) -> Nanos {
 
 /// Returns the intervals of the time series that lie inside the measurement window.
 pub(super) fn window_bins<'a>(scenario: &Scenario, result: &'a RunResult) -> &'a [SeriesBin] {
-    let first = first_window_bin(scenario) as usize;
-    result.series.get(first..).unwrap_or_default()
+    bins_from(scenario, result, scenario.window().start)
+}
+
+/// Returns the intervals of the time series that start at `start_ns` or later.
+pub(super) fn bins_from<'a>(
+    scenario: &Scenario,
+    result: &'a RunResult,
+    start_ns: Nanos,
+) -> &'a [SeriesBin] {
+    let first = start_ns.div_ceil(scenario.engine.sample_interval_ns.max(1));
+    result.series.get(first as usize..).unwrap_or_default()
 }
 
 /// Returns the index of the first interval of the time series that lies in the measurement window.
