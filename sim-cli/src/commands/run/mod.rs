@@ -7,8 +7,10 @@ mod request_log;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use lbsim_report::analysis::report::Level;
 use lbsim_report::analysis::{assertions, verdict};
 use lbsim_report::describe::assertions::describe;
+use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_report::format::join_with_and;
@@ -104,6 +106,12 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         .filter(|check| !check.pass)
         .collect();
     let failed_limits = verdict::find_failures(&command.results.points, &command.report.rows);
+    // A gate that tests nothing passes, so only the warnings reveal it.
+    if shared.quiet {
+        for warning in describe_level(&command.report, Level::Warning) {
+            terminal::print_status(format_args!("warning: {warning}"));
+        }
+    }
     let text = if shared.quiet && !shared.json {
         let mut text = describe_failures(&command.report, &failed_limits);
         text.extend(failed.iter().map(|check| describe(check) + "\n"));
