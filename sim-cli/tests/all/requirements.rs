@@ -44,7 +44,7 @@ fn each_command_prints_what_its_row_quotes() {
     assert!(quotes.len() >= 15, "{quotes:?}");
     let describe_missing = |(arguments, quotes): (&str, Vec<&str>)| {
         let screen = Sandbox::with_files(&[]).stdout(arguments);
-        // A quote consists of whole words. The mark of the best value does not count.
+        // A quote consists of whole words. The mark `*` does not count.
         let words = screen.split_whitespace().filter(|word| *word != "*");
         let words = format!(" {} ", words.collect::<Vec<_>>().join(" "));
         let is_missing = |quote: &&str| !words.contains(&format!(" {quote} "));
