@@ -1,0 +1,52 @@
+//! Tests the example in `docs/guides/custom-system.md` that attaches a component to some servers.
+
+use sim_core::engine::prelude::*;
+
+/// Marks a server at which requests are waiting.
+#[derive(Component)]
+#[component(storage = "SparseSet")]
+struct Backlogged {
+    since_ns: Nanos,
+}
+
+fn mark_backlogged(mut commands: Commands, clock: Res<Clock>, fleet: Fleet) {
+    for (id, server) in fleet.servers() {
+        let mut entity = commands.entity(fleet.server_entity(id));
+        if server.waiting == 0 {
+            entity.remove::<Backlogged>();
+        } else {
+            let since_ns = clock.now_ns();
+            entity.insert_if_new(Backlogged { since_ns });
+        }
+    }
+}
+
+#[test]
+fn the_guide_marks_a_slow_server_until_its_queue_is_empty() {
+    let guide = include_str!("../../../docs/guides/custom-system.md");
+    let (_, example) = guide.split_once("```rust\n/// Marks").expect("an example");
+    let (example, _) = example.split_once("```").expect("a closed block");
+    assert!(include_str!("server_component.rs").contains(example));
+
+    // Each server receives 50 req/s. The slow server completes 10 req/s for one second, and then needs
+    // 0.8 s for the 40 requests that wait.
+    let scenario = r#"
+        duration = "4s"
+        warmup = "0s"
+        policy = "round_robin"
+        nodes.count = 1
+        workload.arrivals.constant.rate = "200/s"
+        servers = [{ count = 4, concurrency = 1, service_time.constant.mean = "10ms" }]
+        faults = [{ at = "1s", for = "1s", slow = { servers = "2..3", factor = 10 } }]
+    "#;
+    let (mut simulation, _) = Simulation::builder(scenario).build().expect("valid");
+    simulation.add_systems_every(100 * MILLISECOND, Phase::Health, mark_backlogged);
+    for (at_ms, expected) in [(950, &[][..]), (2_650, &[(2, 1_100)]), (3_050, &[])] {
+        simulation.advance_to(at_ms * MILLISECOND).expect("valid");
+        let world = simulation.world_mut();
+        let mut query = world.query::<(&ServerId, &Backlogged)>();
+        let marks = query.iter(world);
+        let marks = marks.map(|(id, mark)| (id.0, mark.since_ns / MILLISECOND));
+        assert_eq!(marks.collect::<Vec<_>>(), expected, "at {at_ms} ms");
+    }
+}
