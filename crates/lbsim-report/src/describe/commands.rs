@@ -1,6 +1,6 @@
 //! Describes the experiments of `--why`, and writes the options and commands that reproduce a result.
 
-use lbsim_runner::fleets::name_of;
+use lbsim_fleets::name_of;
 use lbsim_runner::study::Assignment;
 use lbsim_runner::sweep::fleets::{Candidate, LeagueEntry};
 use lbsim_runner::sweep::values::parse_value;

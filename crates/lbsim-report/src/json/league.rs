@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use lbsim_runner::fleets::VERSION;
-use lbsim_runner::fleets::league::{League, Measure, SeedSet, Standing};
+use lbsim_fleets::VERSION;
+use lbsim_fleets::league::{League, Measure, SeedSet, Standing};
 use lbsim_runner::sweep::fleets::LeagueEntry;
 use serde::Serialize;
 

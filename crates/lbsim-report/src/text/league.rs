@@ -1,9 +1,9 @@
 //! The output of `lbsim sweep fleets`: a table that ranks policies over many generated fleets, and
 //! the fleets in which the user's policies do worst.
 
-use lbsim_runner::fleets::league::{League, Loss, Measure, SeedSet, Standing};
-use lbsim_runner::fleets::score::HARM_FACTOR;
-use lbsim_runner::fleets::{HARM_BASELINE, VERSION, name_of};
+use lbsim_fleets::league::{League, Loss, Measure, SeedSet, Standing};
+use lbsim_fleets::score::HARM_FACTOR;
+use lbsim_fleets::{HARM_BASELINE, VERSION, name_of};
 use lbsim_runner::sweep::fleets::{Candidate, LeagueEntry};
 
 use crate::describe::commands::command;

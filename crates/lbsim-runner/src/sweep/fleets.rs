@@ -4,7 +4,8 @@
 //! with the user's policies (the **candidates**), and with a fixed list of built-in policies (the
 //! **rivals**).
 
-use crate::fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
+use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
+
 use crate::study::{Document, assign};
 use sim_core::config::ConfigError;
 use sim_core::settings::toml_tree::format_key;

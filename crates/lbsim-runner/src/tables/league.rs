@@ -3,10 +3,11 @@
 
 use std::io::{self, Write};
 
+use lbsim_fleets::VERSION;
+use lbsim_fleets::league::League;
+use lbsim_fleets::score::Comparison;
+
 use super::WriteFile;
-use crate::fleets::VERSION;
-use crate::fleets::league::League;
-use crate::fleets::score::Comparison;
 
 type Writer<'w> = csv::Writer<&'w mut dyn Write>;
 type WriteRows = fn(&League, &mut Writer<'_>) -> io::Result<()>;
@@ -96,7 +97,7 @@ fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
 fn write_properties(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
     for (row, &seed) in league.fleets.keys().enumerate() {
         let mut cells = vec![("fleet".to_owned(), seed.to_string())];
-        cells.extend(crate::fleets::generate(seed).properties.to_pairs());
+        cells.extend(lbsim_fleets::generate(seed).properties.to_pairs());
         if row == 0 {
             csv.write_record(cells.iter().map(|(name, _)| name))?;
         }

@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use lbsim_fleets::league::League;
 use lbsim_report::error::CliError;
 use lbsim_report::format::facts::Facts;
 use lbsim_report::{json, text};
-use lbsim_runner::fleets::league::League;
 use lbsim_runner::sweep::fleets::LeagueEntry;
 use sim_core::UserError;
 

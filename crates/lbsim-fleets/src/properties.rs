@@ -3,7 +3,7 @@
 //!
 //! The number after each enum variant is its relative probability. These numbers reflect our
 //! judgment of what is common, not a survey. Changing one changes the fleets of all seeds, and
-//! needs a new [`VERSION`](crate::fleets::VERSION).
+//! needs a new [`VERSION`](crate::VERSION).
 
 use serde::Serialize;
 use sim_core::util::rng::{SimRng, uniform_below};

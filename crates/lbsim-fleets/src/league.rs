@@ -7,8 +7,8 @@ use std::ops::Range;
 use serde::Serialize;
 use sim_core::util::format::unique;
 
-use crate::fleets::score::{Comparison, NEAR_RATIO, PolicyScore, is_near_best_without_messages};
-use crate::fleets::{REPORTING_SEEDS, TUNING_SEEDS};
+use crate::score::{Comparison, NEAR_RATIO, PolicyScore, is_near_best_without_messages};
+use crate::{REPORTING_SEEDS, TUNING_SEEDS};
 
 /// The maximum number of fleets that [`League::worst_fleets`] returns.
 const WORST_FLEETS: usize = 3;
@@ -197,7 +197,7 @@ impl League {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fleets::score::tests::score;
+    use crate::score::tests::score;
 
     /// Builds a league with one fleet per pair in `results`. A pair is the p99 and the error rate
     /// of the policy `mine`. The rival always has a p99 of 100 ms and no errors.

@@ -10,7 +10,7 @@ use sim_core::metrics::run_metrics::{MetricIndex, RunMetrics};
 use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
-use crate::fleets::HARM_BASELINE;
+use crate::HARM_BASELINE;
 
 /// A policy counts as near the best if its p99 is at most this many times the p99 of the best other
 /// policy.

@@ -1,9 +1,9 @@
 //! A benchmark for load balancing policies, which `lbsim sweep fleets` runs.
 //!
-//! In this module, a **fleet** is a random scenario with its own servers, traffic and faults, and
+//! In this crate, a **fleet** is a random scenario with its own servers, traffic and faults, and
 //! [`generate`] creates one from a seed. The user's policies compete with built-in policies, the
 //! **rivals**. A [`PolicyScore`](score::PolicyScore) is the result of one policy in one fleet, and
-//! a [`League`](league::League) ranks the policies over all fleets. This module simulates nothing.
+//! a [`League`](league::League) ranks the policies over all fleets. This crate simulates nothing.
 
 mod generator;
 pub mod league;
