@@ -3,6 +3,8 @@
 //! The page runs in two ways. `lbsim ui` serves it on localhost and passes its HTTP requests to
 //! [`api`]. The static website instead runs this crate's binary as WebAssembly in the browser, once
 //! per request. Both give byte-identical responses.
+//!
+//! [`animation`] streams the state of a run to the page, and to the player in `report.html`.
 
 #![warn(
     clippy::print_stderr,
@@ -10,5 +12,6 @@
     reason = "the caller prints"
 )]
 
+pub mod animation;
 pub mod api;
 pub mod assets;

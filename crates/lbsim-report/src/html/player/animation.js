@@ -1,7 +1,7 @@
 // Plays an animation of a simulation. It shows policies side by side on the same requests.
 //
 // The player needs only the files of this directory. The interactive page, HTML reports and the
-// documentation all use it. `lbsim_runner::animation` defines and writes the stream format.
+// documentation all use it. `lbsim_web::animation` defines and writes the stream format.
 'use strict';
 
 /** The bytes `{"er` as a little-endian number. They start an error that replaces a frame. */

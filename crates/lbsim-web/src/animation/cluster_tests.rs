@@ -1,7 +1,7 @@
 //! Tests that the frames of an animation show the views and messages that the simulation really
 //! had.
 
-use crate::study::Study;
+use lbsim_runner::study::Study;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::node_frame::{BelievedStatus, MAX_RECORDED_NODES, Message, MessageKind};
 use sim_core::metrics::run_result::{Frame, RunResult};
