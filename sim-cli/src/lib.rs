@@ -11,6 +11,9 @@
 
 mod commands;
 mod input;
+// Public only for the tests that generate `docs/reference`.
+#[doc(hidden)]
+pub mod list;
 mod names;
 mod options;
 mod program;

@@ -4,15 +4,15 @@ use std::process::ExitCode;
 
 use clap::ValueEnum;
 use lbsim_report::error::CliError;
-use lbsim_report::json::{scenario_schema, versioned_line};
-use lbsim_report::reference;
-use lbsim_report::reference::search::search;
-use lbsim_report::text::list::{self as text, Listed};
+use lbsim_report::json::versioned_line;
 use serde::Serialize;
 use serde_json::json;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
+use crate::list;
+use crate::list::search::search;
+use crate::list::text::{self, Listed};
 use crate::terminal::print;
 
 /// The arguments of `lbsim list`.
@@ -93,14 +93,14 @@ impl Topic {
     fn format(self, selection: &Selection, custom: &[CustomPolicy]) -> Option<String> {
         let name = &self.name();
         match self {
-            Self::Examples => selection.format(reference::examples(), name),
-            Self::Keys => selection.format(reference::scenario_keys(custom), name),
-            Self::SweepKeys => selection.format(reference::sweep_keys(), name),
-            Self::Policies => selection.format(reference::policies(custom), name),
-            Self::Faults => selection.format(reference::faults(), name),
-            Self::Metrics => selection.format(reference::metrics(), name),
+            Self::Examples => selection.format(list::examples(), name),
+            Self::Keys => selection.format(list::scenario_keys(custom), name),
+            Self::SweepKeys => selection.format(list::sweep_keys(), name),
+            Self::Policies => selection.format(list::policies(custom), name),
+            Self::Faults => selection.format(list::faults(), name),
+            Self::Metrics => selection.format(list::metrics(), name),
             Self::Schema if selection.word.is_some() => None,
-            Self::Schema => Some(format!("{:#}\n", scenario_schema::document(custom))),
+            Self::Schema => Some(format!("{:#}\n", list::schema::document(custom))),
         }
     }
 }

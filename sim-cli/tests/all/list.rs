@@ -29,7 +29,7 @@ fn every_topic_is_versioned_json_and_fits_a_terminal() {
 
 #[test]
 fn every_key_has_a_description() {
-    for key in lbsim_report::reference::scenario_keys(&[]) {
+    for key in lbsim_cli::list::scenario_keys(&[]) {
         assert_ne!(key.description, "", "{}", key.path);
     }
 }

@@ -53,7 +53,7 @@ fn a_file_takes_precedence_over_an_example() {
 
 #[test]
 fn every_example_has_a_one_line_description() {
-    let examples = lbsim_report::reference::examples();
+    let examples = lbsim_cli::list::examples();
     for example in &examples {
         let length = example.description.len();
         assert!((20..=100).contains(&length), "{}: {length}", example.name);

@@ -4,7 +4,6 @@ pub mod errors;
 pub mod experiments;
 pub mod league;
 pub mod results;
-pub mod scenario_schema;
 
 use serde::Serialize;
 use serde_json::Value;

@@ -2,5 +2,4 @@
 
 pub mod experiments;
 pub mod league;
-pub mod list;
 pub mod results;

@@ -1,7 +1,7 @@
 //! The generated part of each reference page.
 
-use lbsim_report::reference::terms::{TERMS, Term};
-use lbsim_report::reference::{self, Example, Key, Policy, PolicyKind};
+use lbsim_cli::list::terms::{TERMS, Term};
+use lbsim_cli::list::{self, Example, Key, Policy, PolicyKind};
 use lbsim_runner::tables::cost::COST_KEYS;
 use lbsim_runner::tables::events::EVENT_KEYS;
 use lbsim_runner::tables::{SERVER_NAME_KEYS, SIZE_KEYS};
@@ -30,7 +30,7 @@ pub fn examples() -> String {
         let link = format!("[`{}`](../../{})", example.name, example.path());
         [link, example.description.clone()]
     };
-    let examples = reference::examples();
+    let examples = list::examples();
     let groups = examples.chunk_by(|a, b| a.heading() == b.heading());
     let section = |group: &[Example]| {
         heading(2, group[0].heading()) + &table(["Name", "Description"], group.iter().map(row))
@@ -39,7 +39,7 @@ pub fn examples() -> String {
 }
 
 pub fn faults() -> String {
-    let faults = reference::faults();
+    let faults = list::faults();
     let mut page = heading(2, "Kinds of fault") + &contents(faults.iter().map(|fault| fault.name));
     for fault in faults {
         page += &heading(3, &code(fault.name));
@@ -61,7 +61,7 @@ pub fn metrics() -> String {
         name: "<metric>",
         meaning: "One column per [metric](#metrics).",
     };
-    let metrics = reference::metrics().into_iter().map(|metric| {
+    let metrics = list::metrics().into_iter().map(|metric| {
         let better = metric.better.unwrap_or_default();
         [&code(metric.name), metric.unit, better, metric.description].map(str::to_owned)
     });
@@ -161,7 +161,7 @@ pub fn metrics() -> String {
 }
 
 pub fn policies() -> String {
-    let policies = reference::policies(&[]);
+    let policies = list::policies(&[]);
     let of_kind = |kind| policies.iter().filter(move |policy| policy.kind == kind);
     let summary = |policy: &Policy| [link_to_heading(policy.name), policy.description.clone()];
 
@@ -176,7 +176,7 @@ pub fn policies() -> String {
         if let Some(paper) = algorithm.paper {
             page += &paragraph(&format!("Source: {}", paper.source));
             page += &paragraph(&format!("Checked against: {}", paper.checked_against));
-            page += &paragraph(&format!("{}:", reference::Paper::DEVIATIONS_HEADING));
+            page += &paragraph(&format!("{}:", list::Paper::DEVIATIONS_HEADING));
             page += &paragraph(&format!("- {}", paper.deviations.join("\n- ")));
         }
         let parameters = algorithm.parameters.iter().map(|key| match key.path {
@@ -258,7 +258,7 @@ pub fn registries() -> String {
 }
 
 pub fn scenario() -> String {
-    let mut keys = reference::scenario_keys(&[]);
+    let mut keys = list::scenario_keys(&[]);
     keys.retain(|key| !key.is_parameter());
     let section_of = |key: &Key| key.path.split('.').next().unwrap_or_default();
     let is_nested = |key: &&Key| key.path.contains('.');
@@ -304,5 +304,5 @@ pub fn scenario() -> String {
 }
 
 pub fn sweep() -> String {
-    heading(2, "Keys") + &key_table(reference::sweep_keys().iter())
+    heading(2, "Keys") + &key_table(list::sweep_keys().iter())
 }

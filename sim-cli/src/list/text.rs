@@ -5,17 +5,17 @@
 
 use std::sync::LazyLock;
 
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::table::Table;
+use lbsim_report::format::{break_line, max_width, style, wrap, wrap_after};
 use serde::Deserialize;
 use sim_core::config::PolicyConfig;
 use sim_core::engine::prelude::CustomExtension;
 use sim_core::metrics::MetricId;
 use sim_core::settings::path_covers;
 
-use crate::format::facts::Facts;
-use crate::format::table::Table;
-use crate::format::{break_line, max_width, style, wrap, wrap_after};
-use crate::reference::search::{Searchable, find_mention, mentions};
-use crate::reference::{
+use crate::list::search::{Searchable, find_mention, mentions};
+use crate::list::{
     Example, Fault, Input, Key, Metric, Paper, Policy, PolicyKind, ProxySetting, terms,
 };
 
@@ -424,7 +424,7 @@ impl Listed for Metric {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference;
+    use crate::list;
 
     /// The height of a terminal window that the short lists must fit in.
     const MAX_LINES: usize = 36;
@@ -440,7 +440,7 @@ mod tests {
     #[test]
     fn a_policy_says_where_it_learns_the_load() {
         use Input::{Heartbeats, OtherReports, OwnRequests};
-        let policies = reference::policies(&[]);
+        let policies = list::policies(&[]);
         for (name, expected) in [
             ("round_robin", &[][..]),
             ("least_request", &[OwnRequests]),
@@ -456,17 +456,17 @@ mod tests {
 
     #[test]
     fn what_was_compared_with_nothing_real_is_marked() {
-        let keys = reference::scenario_keys(&[]);
+        let keys = list::scenario_keys(&[]);
         let marked = keys
             .iter()
             .filter(|key| key_entry(key).contains(UNCOMPARED));
         assert_eq!(marked.count(), COMMON.uncompared_keys.len());
-        let faults = Fault::overview(&reference::faults());
+        let faults = Fault::overview(&list::faults());
         assert_eq!(
             faults.matches("  ? ").count(),
             COMMON.uncompared_faults.len()
         );
-        let policies = Policy::overview(&reference::policies(&[]));
+        let policies = Policy::overview(&list::policies(&[]));
         for (name, is_marked) in [
             ("istio ", true),
             ("haproxy_leastconn ", false),
@@ -484,12 +484,12 @@ mod tests {
 
     #[test]
     fn the_common_entries_exist_and_fit_a_screen() {
-        assert_short(reference::examples(), COMMON.sweeps.iter());
-        assert_short(reference::policies(&[]), COMMON.policies.iter());
-        assert_short(reference::metrics(), COMMON.metrics.iter());
+        assert_short(list::examples(), COMMON.sweeps.iter());
+        assert_short(list::policies(&[]), COMMON.policies.iter());
+        assert_short(list::metrics(), COMMON.metrics.iter());
         let paths = COMMON.keys.iter().map(|[path, ..]| path);
-        assert_short(reference::scenario_keys(&[]), paths);
-        let examples = reference::examples();
+        assert_short(list::scenario_keys(&[]), paths);
+        let examples = list::examples();
         assert!(
             examples
                 .iter()

@@ -110,8 +110,8 @@ pub fn mentions(text: &str, word: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference::terms::TERMS;
-    use crate::reference::{metrics, policies, scenario_keys};
+    use crate::list::terms::TERMS;
+    use crate::list::{metrics, policies, scenario_keys};
 
     #[test]
     fn the_best_match_comes_first() {

@@ -4,8 +4,10 @@
 //! as text or JSON, and the pages in `docs/reference` are generated from it.
 
 mod policies;
-pub mod search;
+pub(crate) mod schema;
+pub(crate) mod search;
 pub mod terms;
+pub(crate) mod text;
 
 use lbsim_runner::files::{self, ExampleFile, SCENARIOS, SWEEPS};
 use lbsim_runner::study::KEYS;
