@@ -1,0 +1,111 @@
+//! The sections of the heading, which `lbsim check` prints too.
+
+use crate::format::facts::Facts;
+use crate::format::join_truncated;
+
+/// What a [`Section`] is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    /// The load balancers, the mean request rate, and the number and length of the runs.
+    Setup,
+    /// The size and the speed of the servers.
+    Servers,
+    /// The peak request rate.
+    Load,
+    /// The interval of the heartbeats.
+    Heartbeats,
+    /// The injected faults, and how soon the load balancers detect them.
+    Fault,
+    /// The rules by which a load balancer marks a server as down.
+    Detection,
+    /// How load balancers learn which servers exist.
+    ServerList,
+    /// The retries and the timeouts.
+    Retries,
+    /// The names of the custom extensions that the scenario turns on.
+    Extension,
+    /// The keys that the user has set, and that no other section states.
+    AlsoSet,
+}
+
+impl Topic {
+    /// Returns the label of the topic's row.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Setup => "Setup",
+            Self::Servers => "Servers",
+            Self::Load => "Load",
+            Self::Heartbeats => "Heartbeats",
+            Self::Fault => "Fault",
+            Self::Detection => "Detection",
+            Self::ServerList => "Server list",
+            Self::Retries => "Retries",
+            Self::Extension => "Extension",
+            Self::AlsoSet => "Also set",
+        }
+    }
+}
+
+/// One line of the heading. It describes either all points of the report or only the named points.
+#[derive(Debug)]
+pub struct Line {
+    /// The labels printed before `text`, such as `nginx`. Empty if the line applies to all points.
+    pub names: Vec<String>,
+    /// The text of the line. Scenario keys in the text are enclosed in backticks.
+    pub text: String,
+    /// The indices of the points to which the line applies. Only the lines about failure detection,
+    /// the server list and retries fill in this field.
+    pub(super) points: Vec<usize>,
+}
+
+impl Line {
+    pub(super) fn with_names(&self) -> String {
+        match &self.names[..] {
+            [] => self.text.clone(),
+            names => format!("{}: {}", join_truncated(names), self.text),
+        }
+    }
+}
+
+/// The lines of the heading about one topic, such as the servers or the retries.
+#[derive(Debug)]
+pub struct Section {
+    /// What the lines of this section describe.
+    pub topic: Topic,
+    /// The lines, in the order in which they are printed.
+    pub lines: Vec<Line>,
+    /// The scenario keys whose values appear in the lines. A key in the table of a policy is listed
+    /// without that table, such as `max_fails` for `policy.nginx.max_fails`.
+    pub(super) keys: Vec<&'static str>,
+}
+
+impl Section {
+    pub(super) fn new(topic: Topic, texts: impl IntoIterator<Item = String>) -> Self {
+        let line = |text| Line {
+            names: Vec::new(),
+            text,
+            points: Vec::new(),
+        };
+        Self {
+            topic,
+            lines: texts.into_iter().map(line).collect(),
+            keys: Vec::new(),
+        }
+    }
+
+    /// Declares that the lines state the values of `keys`, if the condition `holds`.
+    pub(super) fn stating(mut self, keys: &[&'static str], holds: bool) -> Self {
+        if holds {
+            self.keys.extend(keys);
+        }
+        self
+    }
+}
+
+/// Formats `sections` as labeled rows.
+pub(super) fn to_facts(sections: &[Section]) -> Facts {
+    sections.iter().fold(Facts::new(), |facts, section| {
+        let lines = section.lines.iter().map(Line::with_names);
+        facts.rows(section.topic.label(), lines)
+    })
+}
