@@ -494,13 +494,15 @@ fn reports_draw_their_charts() {
         );
         assert_eq!(page.console, [""; 0]);
     };
-    // Zipped keys count as one axis. Each metric has a figure, and so do the distributions. No text extends
-    // beyond its figure.
+    // Zipped keys count as one axis. Each metric has a figure, but the similar distributions have none.
+    // No text extends beyond its figure.
     let figures = "const box = element => element.getBoundingClientRect();
         const isCut = text => box(text).left < box(text.closest('figure')).left - 1 || box(text).right > innerWidth;
         const isShown = word => all('figure').some(figure => figure.textContent.includes(word));
         return [count('figure'), all('figure text').filter(isCut).length, ['mean', 'utilization', '10ms', '20ms'].filter(isShown).length];";
-    open("sweep sweep.toml", figures, json!([3, 0, 4]));
+    open("sweep sweep.toml", figures, json!([2, 0, 4]));
     let run = "return [count('figure'), count('.stage'), texts('figure h2').includes('latency distribution')]";
-    open("run twelve.toml", run, json!([2, 1, true]));
+    // With one worker per server, the two policies have clearly different distributions.
+    let arguments = "run twelve.toml --policy random,least_connections --concurrency 1";
+    open(arguments, run, json!([1, 1, true]));
 }
