@@ -54,7 +54,7 @@ impl<'s> Choices<'s> {
             examples: examples(),
             tour: tour.remove("step").expect("tour.toml has steps"),
             tour_scenarios: tour.remove("scenarios").expect("tour.toml has scenarios"),
-            guide: include_str!("../../guide.txt"),
+            guide: include_str!(concat!("../../", env!("LBSIM_GUIDE"))),
         }
     }
 }
