@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
+use sim_core::util::format::shell_quote;
 
 use crate::list;
 use crate::list::search::search;
@@ -137,7 +138,8 @@ fn no_match_error(topic: Topic, selection: &Selection, custom: &[CustomPolicy]) 
     let word = selection.word.as_deref().unwrap_or_default();
     let others = Topic::value_variants().iter();
     let others = others.filter(|other| other.format(selection, custom).is_some());
-    let hints = others.map(|other| format!("try `lbsim list {} {word}`", other.name()));
+    let argument = shell_quote(word);
+    let hints = others.map(|other| format!("try `lbsim list {} {argument}`", other.name()));
     let error = UserError::new(format!(
         "nothing in `lbsim list {}` matches `{word}`",
         topic.name()

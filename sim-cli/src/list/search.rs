@@ -66,7 +66,7 @@ macro_rules! entries {
 entries!(Example.name, Fault.name, Metric.name);
 
 /// Searches `entries` for `word`, ignoring case. Returns two lists: the entries whose name matches,
-/// and the entries that only mention `word` in their text.
+/// and the entries that only mention `word` in their text. In a name, `-` and `_` are equal.
 ///
 /// Aliases count as names, such as `p2c` for the policy `least_request`, or the name that a service
 /// registry uses for a key. Names that contain `word` as a whole dotted segment come before other
@@ -77,14 +77,15 @@ pub fn search<T: Searchable>(entries: Vec<T>, word: &str) -> [Vec<T>; 2] {
         let is_index = position > 0 && segment.parse::<u32>().is_ok();
         if is_index { "N" } else { segment }
     });
-    let path = segments.collect::<Vec<_>>().join(".").to_lowercase();
+    let normalize = |name: &str| name.to_lowercase().replace('-', "_");
+    let path = normalize(&segments.collect::<Vec<_>>().join("."));
     let is_meant = |entry: &T| policy_known_as(word) == Some(entry.name());
-    let is_in_name = |entry: &T| entry.name().to_lowercase().contains(&path);
+    let is_in_name = |entry: &T| normalize(entry.name()).contains(&path);
     let (mut named, mut others): (Vec<T>, Vec<T>) = entries
         .into_iter()
         .partition(|entry| is_meant(entry) || is_in_name(entry) || is_known_as(entry.name(), word));
     named.sort_by_key(|entry| {
-        let segments = format!(".{}.", entry.name().to_lowercase());
+        let segments = format!(".{}.", normalize(entry.name()));
         let is_segment = segments.contains(&format!(".{path}."));
         [is_meant(entry), is_segment, is_in_name(entry)].map(|holds| !holds)
     });
@@ -121,6 +122,7 @@ mod tests {
             ("lease-renewal-interval-in-seconds", "heartbeat.interval"),
             ("self-preservation", "panic_threshold"),
             ("protectThreshold", "panic_threshold"),
+            ("attempt-timeout", "workload.retries.attempt_timeout"),
             ("preStop", "faults.N.restart.grace"),
         ] {
             assert_eq!(search(scenario_keys(&[]), word)[0][0].path, expected);
