@@ -371,12 +371,12 @@ def with_interval(row, metric):
 def table(rows):
     """Returns a Markdown table for a data frame, or for a list of dictionaries from heading to value.
 
-    A column is aligned right if it starts with a number in the last row. If a cell is `marked`, a line below the table explains the sign.
+    A column is aligned right if its last cell starts with a number or is missing. If a cell is `marked`, a line below the table explains the sign.
     """
     rows = rows.to_dicts() if isinstance(rows, pl.DataFrame) else rows
     if not rows:
         return Markdown("These results have no rows for this table.")
     cells = [["n/a" if value is None else str(value) for value in row.values()] for row in rows]
-    alignment = ["--:" if re.match(r"[-+]?\d", text) else "---" for text in cells[-1]]
+    alignment = ["--:" if re.match(r"[-+]?\d|n/a", text) else "---" for text in cells[-1]]
     legend = f"\n`{SHORT_SIGN}` {SHORT_LABEL}\n" if any(SHORT_SIGN in text for line in cells for text in line) else ""
     return Markdown("".join(f"| {' | '.join(line)} |\n" for line in [rows[0].keys(), alignment, *cells]) + legend)

@@ -43,7 +43,7 @@ const MAX_REPEATS: u32 = 20;
 /// Between those limits, a cell gets as many runs as fit into this many seconds.
 const CELL_BUDGET_S: f64 = 3.0;
 /// A host cannot show a speedup if independent processes gain less than this factor. Two threads reach
-/// as little as 69% of the host's limit, which is no gain below this value.
+/// as little as about two thirds of the host's limit, which is no gain below this value.
 const MIN_HOST_LIMIT: f64 = 1.5;
 /// The default memory limit. It is fixed so that most machines measure the same cells.
 const DEFAULT_MEMORY_MB: u32 = 4_000;
