@@ -155,3 +155,15 @@ fn new_copies_the_trace_of_an_example_unless_an_option_replaces_it() {
     sandbox.stdout("new b.toml --from trace-functions");
     assert!(copy.exists());
 }
+
+#[test]
+fn new_reuses_its_copy_of_a_trace_but_never_replaces_another_file_of_that_name() {
+    const COPY: &str = "azure_functions_2021.csv";
+    let sandbox = Sandbox::with_files(&[]);
+    sandbox.stdout("new a.toml --from trace-functions");
+    sandbox.stdout("new b.toml --from trace-functions");
+    sandbox.write(COPY, "mine");
+    let command = "new a.toml --from trace-functions --force";
+    sandbox.assert_rejects(command, "differs from the example's trace");
+    assert_eq!(sandbox.read(COPY), "mine");
+}
