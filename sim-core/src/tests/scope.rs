@@ -18,3 +18,9 @@ pub(crate) fn is_complete() -> bool {
 pub(crate) fn is_sampled() -> bool {
     !is_complete() && !is_set("LBSIM_CASE")
 }
+
+/// Returns whether tests rewrite the files with which they compare, as in `cargo xtask bless`.
+#[allow(dead_code, reason = "the unit tests of sim-core rewrite no file")]
+pub(crate) fn is_update() -> bool {
+    is_set("LBSIM_UPDATE")
+}

@@ -11,8 +11,8 @@
 #[path = "../../src/tests/scope.rs"]
 mod scope;
 
+use std::fs;
 use std::path::Path;
-use std::{env, fs};
 
 use rayon::prelude::*;
 use sim_core::config::{Arrivals, POLICIES, PRESETS, PolicyConfig, Scenario};
@@ -21,7 +21,7 @@ use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::util::time::{MILLISECOND, SECOND};
 use sim_core::{MetricId, RunMetrics, RunResult, UserError};
 
-use self::scope::{is_campaign, is_sampled};
+use self::scope::{is_campaign, is_sampled, is_update};
 
 const FAULTY: &str = include_str!("faulty.toml");
 const OPTIONS: &str = include_str!("options.toml");
@@ -53,13 +53,12 @@ const SAMPLE: [(&str, &str); 11] = [
 #[test]
 fn results_are_those_recorded() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/digests.tsv");
-    let is_update = env::var_os("LBSIM_UPDATE").is_some();
-    let runs_all = is_update || !is_sampled();
+    let runs_all = is_update() || !is_sampled();
 
     let metrics = METRICS.map(|(name, _)| name).join("\t");
     let mut lines = vec![format!("scenario\tpolicy\t{metrics}\tdigest")];
     lines.par_extend(cells(runs_all).map(|(name, scenario)| summarize(&name, &scenario)));
-    if is_update {
+    if is_update() {
         return fs::write(path, lines.join("\n") + "\n").expect(path);
     }
 
