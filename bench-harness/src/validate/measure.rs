@@ -5,7 +5,6 @@
 use sim_core::metrics::MetricId;
 use sim_core::metrics::run_result::ServerResult;
 use sim_core::model::failure::RequestOutcome;
-use sim_core::util::histogram::{bucket_index, bucket_upper_bound};
 use sim_core::util::time::{SECOND, seconds};
 
 use super::template::{RunView, SERVICE_NS};
@@ -141,9 +140,8 @@ fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
     let Some(highest_ns) = run.result.latency.quantile_ns(quantile) else {
         return f64::NAN;
     };
-    let bucket = bucket_index(highest_ns);
-    let below_ns = bucket.checked_sub(1).map_or(0, bucket_upper_bound);
-    f64::midpoint(below_ns as f64, bucket_upper_bound(bucket) as f64) / UNIT - run.round_trip_time()
+    let (first_ns, last_ns) = run.result.latency.bucket(highest_ns).into_inner();
+    f64::midpoint(first_ns.saturating_sub(1) as f64, last_ns as f64) / UNIT - run.round_trip_time()
 }
 
 /// Returns the fraction of the measured requests that got a response within `limit_s` seconds.

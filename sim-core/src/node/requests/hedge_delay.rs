@@ -7,8 +7,7 @@
 //! 30 s.
 
 use crate::config::{Hedge, HedgeAfter};
-use crate::node::counters::CoarseHistogram;
-use crate::util::histogram::bucket_index;
+use crate::util::histogram::CoarseHistogram;
 use crate::util::time::{Nanos, SECOND};
 
 /// The minimum number of latencies from which a percentile is computed.
@@ -49,7 +48,7 @@ impl HedgeDelay {
     pub(crate) fn measure(&mut self, at_ns: Nanos, latency_ns: Nanos) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
             self.refresh(at_ns);
-            self.latencies.record(bucket_index(latency_ns));
+            self.latencies.record(latency_ns);
             self.count += 1;
         }
     }

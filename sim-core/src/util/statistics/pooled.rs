@@ -12,9 +12,11 @@
 //! * Sectioning computes it from each run alone (Asmussen and Glynn, *Stochastic Simulation*, 2007,
 //!   section III.5a).
 
+use std::iter::successors;
+use std::ops::RangeInclusive;
+
 use super::{CONFIDENCE, Interval, PairedDifference, student_t, variance};
-use crate::util::histogram::{bucket_index, bucket_upper_bound};
-use crate::util::packed_histogram::PackedHistogram;
+use crate::util::histogram::{LatencyHistogram, PackedHistogram};
 use crate::util::time::{MILLISECOND, Nanos};
 
 /// More runs than this are treated in groups. The jackknife of a percentile is inconsistent if it
@@ -23,8 +25,8 @@ const MAX_GROUPS: usize = 20;
 
 /// The merged histograms of independent runs.
 pub(crate) struct PooledRuns {
-    /// The lowest bucket in use, at which all tables start.
-    first_bucket: usize,
+    /// The buckets from the shortest duration to the longest.
+    buckets: Vec<RangeInclusive<Nanos>>,
     max_ns: Nanos,
     /// The number of durations up to and including each bucket.
     total: Vec<u64>,
@@ -45,30 +47,37 @@ pub(crate) struct PooledQuantile {
 impl PooledRuns {
     /// Merges the histograms that are not empty. Returns `None` if there is none.
     pub(crate) fn new<'h>(runs: impl IntoIterator<Item = &'h PackedHistogram>) -> Option<Self> {
-        let runs: Vec<_> = runs.into_iter().filter(|run| !run.is_empty()).collect();
-        let (first_bucket, _) = runs.iter().filter_map(|run| run.buckets().next()).min()?;
-        let max_ns = runs.iter().map(|run| run.max_ns()).max()?;
-        let mut total = vec![0; bucket_index(max_ns) + 1 - first_bucket];
-        let mut groups = vec![total.clone(); runs.len().min(MAX_GROUPS)];
-        for (number, run) in runs.iter().enumerate() {
-            let group = &mut groups[number % MAX_GROUPS];
-            for (bucket, count) in run.buckets() {
-                group[bucket - first_bucket] += count;
+        let mut merged: Vec<LatencyHistogram> = Vec::new();
+        for (number, run) in runs.into_iter().filter(|run| !run.is_empty()).enumerate() {
+            match merged.get_mut(number % MAX_GROUPS) {
+                Some(group) => group.merge(&run.unpack()),
+                None => merged.push(run.unpack()),
             }
         }
-        for group in &mut groups {
+        let min_ns = merged.iter().map(|group| group.counts.min()).min()?;
+        let max_ns = merged.iter().map(LatencyHistogram::max_ns).max()?;
+        let buckets: Vec<_> = successors(Some(merged[0].bucket(min_ns)), |last| {
+            (*last.end() < max_ns).then(|| merged[0].bucket(last.end() + 1))
+        })
+        .collect();
+        let mut total = vec![0; buckets.len()];
+        let mut groups = vec![total.clone(); merged.len()];
+        for (group, histogram) in groups.iter_mut().zip(&merged) {
             let mut sum = 0;
-            for (count, total) in group.iter_mut().zip(&mut total) {
-                sum += *count;
+            for ((count, total), bucket) in group.iter_mut().zip(&mut total).zip(&buckets) {
+                // Beyond the range of a histogram, `count_at` repeats its last bucket.
+                if *bucket.start() <= histogram.max_ns() {
+                    sum += histogram.counts.count_at(*bucket.start());
+                }
                 *count = sum;
                 *total += sum;
             }
         }
-        if runs.len() == 1 {
+        if groups.len() == 1 {
             groups.clear();
         }
         Some(Self {
-            first_bucket,
+            buckets,
             max_ns,
             total,
             groups,
@@ -83,7 +92,7 @@ impl PooledRuns {
         let without = |group: &Vec<u64>| self.locate(q, |i| self.total[i] - group[i]).1 - center_ms;
         let only = |group: &Vec<u64>| self.locate(q, |i| group[i]).1 - center_ms;
         PooledQuantile {
-            value: bucket_upper_bound(bucket).min(self.max_ns) as f64 / MILLISECOND as f64,
+            value: self.max_ns.min(*bucket.end()) as f64 / MILLISECOND as f64,
             bucket_width: bucket_width_ns(bucket) / MILLISECOND as f64,
             without_group: groups.clone().map(without).collect(),
             only_group: groups.map(only).collect(),
@@ -92,7 +101,7 @@ impl PooledRuns {
 
     /// Returns the bucket of the `q` quantile of a cumulative table, and the quantile in
     /// milliseconds. It is interpolated, because leaving out a run may move it less than a bucket.
-    fn locate(&self, q: f64, count_up_to: impl Fn(usize) -> u64) -> (usize, f64) {
+    fn locate(&self, q: f64, count_up_to: impl Fn(usize) -> u64) -> (&RangeInclusive<Nanos>, f64) {
         let (mut low, mut high) = (0, self.total.len() - 1);
         let rank = q * count_up_to(high) as f64;
         while low < high {
@@ -105,15 +114,14 @@ impl PooledRuns {
         }
         let below = low.checked_sub(1).map_or(0, &count_up_to);
         let share_above = (count_up_to(low) as f64 - rank) / (count_up_to(low) - below) as f64;
-        let bucket = self.first_bucket + low;
-        let ns = bucket_upper_bound(bucket) as f64 - share_above * bucket_width_ns(bucket);
+        let bucket = &self.buckets[low];
+        let ns = *bucket.end() as f64 - share_above * bucket_width_ns(bucket);
         (bucket, ns / MILLISECOND as f64)
     }
 }
 
-fn bucket_width_ns(bucket: usize) -> f64 {
-    let bucket = bucket.max(1);
-    (bucket_upper_bound(bucket) - bucket_upper_bound(bucket - 1)) as f64
+fn bucket_width_ns(bucket: &RangeInclusive<Nanos>) -> f64 {
+    (bucket.end() - bucket.start() + 1) as f64
 }
 
 impl PooledQuantile {
@@ -157,7 +165,6 @@ impl PooledQuantile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::histogram::LatencyHistogram;
     use crate::util::rng::{Purpose, RngExt, stream};
 
     fn run(latencies_ms: impl IntoIterator<Item = f64>) -> PackedHistogram {
