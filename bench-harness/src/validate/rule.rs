@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use sim_core::util::statistics::{mean_interval, student_t};
+use statrs::distribution::{Binomial, DiscreteCDF};
 
 /// The number of replications in every measurement.
 pub const REPLICATIONS: u32 = 20;
@@ -93,16 +94,8 @@ impl PrecisionRule {
 /// Returns how many of `targets` a correct simulator may miss by chance in the first round. This is
 /// the [`OVERALL_CONFIDENCE`] quantile of a binomial distribution.
 pub fn misses_allowed(targets: usize) -> usize {
-    let (n, miss) = (targets as f64, 1.0 - CONFIDENCE);
-    let mut probability = libm::pow(CONFIDENCE, n);
-    let mut sum = probability;
-    let mut allowed = 0;
-    while sum < OVERALL_CONFIDENCE && allowed < targets {
-        allowed += 1;
-        probability *= (n - allowed as f64 + 1.0) / allowed as f64 * miss / CONFIDENCE;
-        sum += probability;
-    }
-    allowed
+    let misses = Binomial::new(1.0 - CONFIDENCE, targets as u64).expect("a probability");
+    misses.inverse_cdf(OVERALL_CONFIDENCE) as usize
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 pub(crate) mod pooled;
 
+use statrs::distribution::{ContinuousCDF, StudentsT};
+
 /// Confidence level of every interval that lbsim reports.
 pub const CONFIDENCE: f64 = 0.95;
 
@@ -141,48 +143,11 @@ fn variance(values: &[f64]) -> Option<f64> {
 
 /// Returns the two-sided critical value of Student's t-distribution.
 ///
-/// `degrees` must be at least 1, and `confidence` in `(0, 1)`. For integer degrees of freedom, the
-/// distribution is a finite sum in the angle `theta`, where `tan(theta) = t / sqrt(degrees)`
-/// (Abramowitz and Stegun 26.7.3 and 26.7.4). Bisection finds that angle in O(degrees) time.
+/// `degrees` must be at least 1, and `confidence` in `(0, 1)`.
 pub fn student_t(degrees: u32, confidence: f64) -> f64 {
-    assert!(degrees >= 1, "no spread is known from a single value");
-    assert!(
-        0.0 < confidence && confidence < 1.0,
-        "confidence {confidence} is not in (0, 1)"
-    );
-    let (mut low, mut high) = (0.0, std::f64::consts::FRAC_PI_2);
-    loop {
-        let theta = f64::midpoint(low, high);
-        if theta <= low || theta >= high {
-            return libm::tan(theta) * f64::from(degrees).sqrt();
-        }
-        if central_probability(degrees, theta) < confidence {
-            low = theta;
-        } else {
-            high = theta;
-        }
-    }
-}
-
-/// Returns `P(|T| <= sqrt(degrees) tan(theta))` for a Student-t variable `T`.
-fn central_probability(degrees: u32, theta: f64) -> f64 {
-    let (sin, cos) = (libm::sin(theta), libm::cos(theta));
-    // Even degrees: sin (1 + 1/2 cos^2 + 1*3/(2*4) cos^4 + ...), powers up to degrees - 2.
-    // Odd: 2/pi (theta + sin (cos + 2/3 cos^3 + 2*4/(3*5) cos^5 + ...)), likewise.
-    let odd = degrees % 2 == 1;
-    let mut power = u32::from(odd);
-    let mut term = if odd { cos } else { 1.0 };
-    let mut sum = 0.0;
-    while power + 2 <= degrees {
-        sum += term;
-        term *= cos * cos * f64::from(power + 1) / f64::from(power + 2);
-        power += 2;
-    }
-    if odd {
-        std::f64::consts::FRAC_2_PI * (theta + sin * sum)
-    } else {
-        sin * sum
-    }
+    let distribution = StudentsT::new(0.0, 1.0, degrees.into()).expect("at least two values");
+    // The last bits depend on the platform's `ln` and `exp`, and would show in CSV files.
+    f64::from(distribution.inverse_cdf(confidence.midpoint(1.0)) as f32)
 }
 
 /// Returns the Gini coefficient of non-negative values, or `None` if their sum is 0.
