@@ -163,9 +163,7 @@ impl PolicyHarness {
         };
         let mut view = self.view.edit(&mut *self.policy);
         view.end_attempt(server, &response);
-        if status == Status::Full {
-            view.mark_full(server);
-        }
+        view.apply_status(server, status);
     }
 
     /// Returns the servers that the policy would probe now.
