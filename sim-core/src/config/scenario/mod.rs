@@ -48,7 +48,8 @@ settings! {
         /// requests have finished. By default, a run goes on after its last scheduled change for
         /// 27 s or a million requests, but at least for twice its delays and 200 mean service times, or
         /// 110 in a large fleet without faults. The delays are the sum of the times for failure detection,
-        /// failover, a timeout and a first ejection, where these apply. A trace that does not loop lasts as
+        /// failover, a timeout and a first ejection, where these apply. After a temporary fault, it also
+        /// leaves twice the time that the queues may need to empty. A trace that does not loop lasts as
         /// long as its file.
         "duration" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME, "from the faults and delays";
         /// Initial period whose requests are simulated but not measured. The default is the longest of
