@@ -15,12 +15,13 @@ settings! {
         /// Order in which members are probed. `ring`: each once per round. `random`: independent
         /// draws, so some members go unprobed for a long time.
         "probe_order" => probe_order: ProbeOrder = ProbeOrder::Ring, OneOf;
-        /// Whether a load balancer slows its probing when its own probes fail (Lifeguard). Without
-        /// it, an overloaded load balancer suspects healthy peers.
+        /// Whether a load balancer slows its probing when its own probes fail, and waits longer
+        /// before it acts on an unconfirmed suspicion (Lifeguard). Without it, an overloaded load
+        /// balancer declares healthy peers dead.
         "lifeguard" => lifeguard: bool = true, Flag;
         /// Time in which a suspected load balancer must refute the suspicion, or it is declared
-        /// dead. It is 6 times as long while only one member suspects it, and falls to this value
-        /// when two more confirm that.
+        /// dead. With `lifeguard`, it is 6 times as long while only one member suspects it, and falls
+        /// to this value when two more confirm that.
         "suspicion_timeout" => suspicion_timeout_ns: Option<Nanos> = None, optional(INTERVAL),
             "4 probe intervals x log10(members), at least 4";
         /// Probability that a membership packet is lost. A message is lost if any of its packets

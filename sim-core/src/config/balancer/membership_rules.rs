@@ -68,10 +68,10 @@ impl MembershipTiming {
     }
 
     /// Returns the number of confirmations that reduce a suspicion to its minimum timeout, or 0 if
-    /// the cluster is too small to provide them.
-    pub(crate) fn confirmations(members: u32) -> u32 {
+    /// Lifeguard is off or the cluster is too small to provide them.
+    pub(crate) fn confirmations(&self, members: u32) -> u32 {
         let wanted = SUSPICION_MULT.saturating_sub(2);
-        if members.saturating_sub(2) < wanted {
+        if !self.config.lifeguard || members.saturating_sub(2) < wanted {
             0
         } else {
             wanted
@@ -84,7 +84,7 @@ impl MembershipTiming {
         let default = default_suspicion_intervals(members) * self.probe_interval as f64;
         let shortest = self.min_suspicion.map_or(default, |quanta| quanta as f64);
         let longest = shortest * f64::from(SUSPICION_MAX_MULT);
-        let wanted = Self::confirmations(members);
+        let wanted = self.confirmations(members);
         if wanted == 0 {
             return libm::ceil(shortest) as u64;
         }

@@ -43,8 +43,8 @@ impl Suspicion {
     /// the timeout is at its minimum.
     pub(crate) fn confirm(&mut self, accuser: u32, rules: &MembershipTiming) -> bool {
         let accusers = self.accusers.len() as u32;
-        let is_counted = accusers <= MembershipTiming::confirmations(self.members)
-            && !self.accusers.contains(&accuser);
+        let is_counted =
+            accusers <= rules.confirmations(self.members) && !self.accusers.contains(&accuser);
         if is_counted {
             self.accusers.push(accuser);
             self.expires = self.opened + rules.suspicion_timeout(self.members, accusers);
