@@ -210,7 +210,7 @@ impl Store {
         Ok(Self {
             origin,
             earlier_runs,
-            journal: Journal::create(directory)?,
+            journal: Journal::create(directory, "")?,
         })
     }
 
