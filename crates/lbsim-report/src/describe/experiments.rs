@@ -1,6 +1,8 @@
 //! Describes the experiments of `--why`. Each experiment reruns the worst point with one change to
 //! its scenario, to measure whether that change helps.
 
+use std::iter::once;
+
 use lbsim_runner::study::Assignment;
 use sim_core::metrics::MetricId;
 use sim_core::util::format::shell_quote;
@@ -12,9 +14,9 @@ use crate::analysis::experiments::{
 };
 use crate::analysis::report::Report;
 use crate::format::facts::Facts;
-use crate::format::number::{self, percentage};
-use crate::format::table::Table;
-use crate::format::{command_lines, metrics};
+use crate::format::number::{self, EstimateParts, percentage};
+use crate::format::table::{Bar, Estimate, Table};
+use crate::format::{command_lines, metrics, style};
 
 /// The width in characters of a group name such as `Settings` in the first column, including the
 /// gap after the name.
@@ -95,6 +97,9 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> (
             || trial.effect != Effect::NoClearGain
             || matches!(trial.experiment.change, Intervention::WithoutFault { .. })
     });
+    if layout == Layout::Page {
+        rows.sort_by(|(_, a), (_, b)| a.score.bad_share().total_cmp(&b.score.bad_share()));
+    }
     rows.sort_by_key(|(_, trial)| trial.effect);
     let mut previous = "";
     for (name, trial) in &rows {
@@ -102,7 +107,7 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> (
         let change = describe(&trial.experiment);
         let label = match layout {
             Layout::Page => match trial.effect {
-                Effect::Helps => format!("Helps: {change}"),
+                Effect::Helps => format!("{}: {change}", style::pass("Helps")),
                 Effect::NoClearGain => format!("No clear gain: {change}"),
                 Effect::MoreErrors | Effect::FewerErrors => format!("Mixed: {change}"),
             },
@@ -146,7 +151,17 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> (
             format!("Replace --why by these options, and add those of a row:\n{common}"),
         );
     }
-    (table, facts)
+    let scores = once(&explanation.baseline).chain(rows.iter().map(|(_, trial)| &trial.score));
+    let shares = scores.map(Score::bad_share).map(|value| Estimate {
+        bar: Some(Bar {
+            point: explanation.point,
+            value,
+            ..Bar::default()
+        }),
+        ..EstimateParts::from(percentage(value)).into()
+    });
+    let estimates = vec![Vec::new(), shares.collect()];
+    (table.with_estimates(estimates), facts)
 }
 
 /// Returns the name of the group of table rows in which `trial` is listed.
