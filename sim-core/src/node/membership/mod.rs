@@ -160,34 +160,11 @@ impl Membership {
         if !self.is_running || from == self.me {
             return;
         }
+
         let was_alone = self.others.is_empty();
-        let incarnation = self.incarnation;
-        let state = if message.leaving {
-            MemberState::Left
-        } else {
-            MemberState::Alive
-        };
-        self.merge_claim(
-            Claim {
-                node: from,
-                incarnation: message.incarnation,
-                state,
-                author: from,
-            },
-            cx,
-        );
-        let has_full_list = message.kind.has_full_list();
-        for &claim in &message.claims {
-            // A death in a full list may have been refuted since, so memberlist treats it as a
-            // suspicion.
-            let may_be_refuted = has_full_list && claim.state == MemberState::Dead;
-            let suspected = Claim {
-                state: MemberState::Suspect,
-                author: from,
-                ..claim
-            };
-            self.merge_claim(if may_be_refuted { suspected } else { claim }, cx);
-        }
+        let old_incarnation = self.incarnation;
+        self.merge_message(from, message, cx);
+
         match message.kind {
             MessageKind::Ping { sequence } => self.send(from, MessageKind::Ack { sequence }, cx),
             MessageKind::PingFor { target, sequence } => self.relay(from, target, sequence, cx),
@@ -195,17 +172,50 @@ impl Membership {
             MessageKind::Nack { sequence } => self.prober.nack(sequence),
             MessageKind::Join => self.send(from, MessageKind::State, cx),
             MessageKind::State | MessageKind::Gossip => {
-                // Reply if this node has just refuted a claim, or if the sender should refute its
-                // own death.
-                if self.incarnation > incarnation || self.state_of(from) == Some(MemberState::Dead)
-                {
+                let has_refuted_claim = self.incarnation > old_incarnation;
+                let sender_should_refute = self.state_of(from) == Some(MemberState::Dead);
+                if has_refuted_claim || sender_should_refute {
                     self.send(from, MessageKind::Gossip, cx);
                 }
             }
         }
-        if was_alone && !self.others.is_empty() && !has_full_list {
-            // An isolated node, such as a restarted seed, asks its first contact for the full list.
+
+        // An isolated node, such as a restarted seed, asks its first contact for the full list.
+        let is_first_contact = was_alone && !self.others.is_empty();
+        if is_first_contact && !message.kind.has_full_list() {
             self.send(from, MessageKind::Join, cx);
+        }
+    }
+
+    /// Merges what a message implies about its sender `from`, and then the claims that it carries.
+    fn merge_message(
+        &mut self,
+        from: u32,
+        message: &MembershipMessage,
+        cx: &mut MembershipContext<'_>,
+    ) {
+        let sender_state = if message.leaving {
+            MemberState::Left
+        } else {
+            MemberState::Alive
+        };
+        let sender_claim = Claim {
+            node: from,
+            incarnation: message.incarnation,
+            state: sender_state,
+            author: from,
+        };
+        self.merge_claim(sender_claim, cx);
+
+        let has_full_list = message.kind.has_full_list();
+        for mut claim in message.claims.iter().copied() {
+            // A death in a full list may have been refuted since, so memberlist treats it as a
+            // suspicion.
+            if has_full_list && claim.state == MemberState::Dead {
+                claim.state = MemberState::Suspect;
+                claim.author = from;
+            }
+            self.merge_claim(claim, cx);
         }
     }
 
