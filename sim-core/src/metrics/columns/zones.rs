@@ -19,28 +19,33 @@ pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneMetrics> {
     if names.is_empty() {
         return Vec::new();
     }
-    let (server_zones, node_zones) = (scenario.server_zones(), scenario.node_zones());
-    let metrics = |name: &str| {
-        let servers = || {
-            result
-                .servers
-                .iter()
-                .zip(&server_zones)
-                .filter(|(_, zone)| **zone == name)
-        };
-        let nodes = || {
-            result
-                .nodes
-                .iter()
-                .zip(&node_zones)
-                .filter(|(_, zone)| **zone == name)
-        };
-        let latency_sum_ns = nodes().map(|(node, _)| node.latency_sum_ns).sum();
-        let requests: u64 = nodes().map(|(node, _)| node.measured.with_latency()).sum();
-        ZoneMetrics {
-            utilization: utilization(servers().map(|(server, _)| server)),
-            latency_ms_mean: mean_ms(latency_sum_ns, requests),
+
+    let server_zones = scenario.server_zones();
+    let node_zones = scenario.node_zones();
+
+    let mut metrics = Vec::new();
+    for name in names {
+        let mut latency_sum_ns = 0;
+        let mut requests = 0;
+        for node in in_zone(name, &result.nodes, &node_zones) {
+            latency_sum_ns += node.latency_sum_ns;
+            requests += node.measured.with_latency();
         }
-    };
-    names.into_iter().map(metrics).collect()
+
+        let servers = in_zone(name, &result.servers, &server_zones);
+        metrics.push(ZoneMetrics {
+            utilization: utilization(servers),
+            latency_ms_mean: mean_ms(latency_sum_ns, requests),
+        });
+    }
+    metrics
+}
+
+/// Returns the `machines` in the zone `name`. `zones` has the zone of each machine.
+fn in_zone<'a, T>(name: &str, machines: &'a [T], zones: &[&str]) -> impl Iterator<Item = &'a T> {
+    machines
+        .iter()
+        .zip(zones)
+        .filter(move |(_, zone)| **zone == name)
+        .map(|(machine, _)| machine)
 }
