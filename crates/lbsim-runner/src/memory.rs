@@ -21,16 +21,22 @@ impl AvailableMemory {
     /// Returns the memory that is available right now, or `None` if the operating system does not
     /// report it.
     pub fn now() -> Option<Self> {
-        let (mut system, id) = (System::new().ok()?, sysinfo::get_current_pid().ok()?);
-        system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
+        let process_id = sysinfo::get_current_pid().ok()?;
         let only_memory = ProcessRefreshKind::nothing().without_tasks().with_memory();
-        system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, only_memory);
-        let process = system.process(id)?;
-        let mut memory = Self {
-            total_bytes: Some(system.total_memory()).filter(|bytes| *bytes > 0)?,
-            free_bytes: system.available_memory(),
-            used_bytes: process.memory(),
-        };
+        let mut system = System::new().ok()?;
+        system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
+        system.refresh_processes_specifics(
+            ProcessesToUpdate::Some(&[process_id]),
+            false,
+            only_memory,
+        );
+        let process = system.process(process_id)?;
+
+        let mut memory = Self::from_readings(
+            system.total_memory(),
+            system.available_memory(),
+            process.memory(),
+        )?;
         if let Some(group) = process.cgroup_limits().or_else(|| system.cgroup_limits()) {
             // `free_memory` would count the page cache as used, although the kernel reclaims it.
             memory.limit(group.total_memory, group.rss);
@@ -43,9 +49,25 @@ impl AvailableMemory {
         Some(memory)
     }
 
+    /// Returns `None` if the total or the free memory is 0. That is what `sysinfo` returns for a value
+    /// that it cannot read, and a missing value must not refuse a run.
+    fn from_readings(total_bytes: u64, free_bytes: u64, used_bytes: u64) -> Option<Self> {
+        if total_bytes == 0 || free_bytes == 0 {
+            return None;
+        }
+        Some(Self {
+            total_bytes,
+            free_bytes,
+            used_bytes,
+        })
+    }
+
     /// Lowers the total and the free memory to fit a limit of `bytes`, of which `used_bytes` are in
-    /// use.
+    /// use. A limit of 0 is ignored, because no process could run under that limit.
     fn limit(&mut self, bytes: u64, used_bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
         self.total_bytes = self.total_bytes.min(bytes);
         self.free_bytes = self.free_bytes.min(bytes.saturating_sub(used_bytes));
     }
@@ -61,4 +83,31 @@ fn read_proc_number(file: &str, label: &str) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/self/{file}")).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(label))?;
     line.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reading_of_zero_counts_as_no_reading() {
+        assert_eq!(AvailableMemory::from_readings(0, 1, 1), None);
+        assert_eq!(AvailableMemory::from_readings(1, 0, 1), None);
+        assert!(AvailableMemory::from_readings(1, 1, 0).is_some());
+    }
+
+    #[test]
+    fn the_lowest_limit_applies_unless_it_is_zero() {
+        for (limit, used, expected) in [
+            (9, 1, (8, 4)),
+            (6, 1, (6, 4)),
+            (3, 1, (3, 2)),
+            (1, 2, (1, 0)),
+            (0, 1, (8, 4)),
+        ] {
+            let mut memory = AvailableMemory::from_readings(8, 4, 1).expect("no zero");
+            memory.limit(limit, used);
+            assert_eq!((memory.total_bytes, memory.free_bytes), expected, "{limit}");
+        }
+    }
 }
