@@ -8,10 +8,9 @@
 //! Doornik, "An Improved Ziggurat Method to Generate Normal Random Samples" (2005), in which the
 //! layer and the point share no bits.
 //!
-//! `rand_distr` implements the same method, but its last bits depend on the platform's `exp` and
-//! `ln`, because `hdrhistogram` enables the feature `std` of `num-traits`. It also needs a
-//! generator, whereas a request carries only 64 random bits. This module uses `libm`, so it gives
-//! the same samples on every platform.
+//! `rand_distr` implements the same method, but switching to that library would change the samples.
+//! The 202 recorded runs of real proxies in `data/calibration/proxies` received requests from this
+//! module, and the comparisons rely on simulating the same requests.
 
 use std::sync::LazyLock;
 
