@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use bench_harness::bench_workload::{CRASH_POLICIES, Workload};
+use bench_harness::bench_workload::Workload;
 use clap::{Args, value_parser};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_runner::digest::{digest, file_digest};
@@ -86,10 +86,7 @@ fn full_grid() -> [Defaults; 6] {
         part(Workload::Gossip, &[10, 100, 1_000, 10_000], &[10]),
         part(Workload::Gossip, &[1_000], &[10, 100, 1_000]),
         part(Workload::Realistic, &[1_000], &[10]),
-        Defaults {
-            policies: &CRASH_POLICIES,
-            ..part(Workload::Crashes, &[1_000], &[10])
-        },
+        part(Workload::Crashes, &[1_000], &[10]),
     ]
 }
 
