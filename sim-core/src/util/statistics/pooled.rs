@@ -12,7 +12,6 @@
 //! * Sectioning computes it from each run alone (Asmussen and Glynn, *Stochastic Simulation*, 2007,
 //!   section III.5a).
 
-use std::iter::successors;
 use std::ops::RangeInclusive;
 
 use super::{CONFIDENCE, Interval, PairedDifference, student_t, variance};
@@ -54,28 +53,32 @@ impl PooledRuns {
                 None => merged.push(run.unpack()),
             }
         }
-        let min_ns = merged.iter().map(|group| group.counts.min()).min()?;
+
+        let min_ns = merged.iter().map(LatencyHistogram::min_ns).min()?;
         let max_ns = merged.iter().map(LatencyHistogram::max_ns).max()?;
-        let buckets: Vec<_> = successors(Some(merged[0].bucket(min_ns)), |last| {
-            (*last.end() < max_ns).then(|| merged[0].bucket(last.end() + 1))
-        })
-        .collect();
+        let mut buckets = vec![merged[0].bucket(min_ns)];
+        while let Some(last) = buckets.last()
+            && *last.end() < max_ns
+        {
+            buckets.push(merged[0].bucket(last.end() + 1));
+        }
+
         let mut total = vec![0; buckets.len()];
-        let mut groups = vec![total.clone(); merged.len()];
-        for (group, histogram) in groups.iter_mut().zip(&merged) {
+        let mut groups = Vec::new();
+        for histogram in &merged {
+            let mut cumulative_counts = Vec::with_capacity(buckets.len());
             let mut sum = 0;
-            for ((count, total), bucket) in group.iter_mut().zip(&mut total).zip(&buckets) {
-                // Beyond the range of a histogram, `count_at` repeats its last bucket.
-                if *bucket.start() <= histogram.max_ns() {
-                    sum += histogram.counts.count_at(*bucket.start());
-                }
-                *count = sum;
+            for (bucket, total) in buckets.iter().zip(&mut total) {
+                sum += histogram.count_in(bucket);
+                cumulative_counts.push(sum);
                 *total += sum;
             }
+            groups.push(cumulative_counts);
         }
         if groups.len() == 1 {
             groups.clear();
         }
+
         Some(Self {
             buckets,
             max_ns,
