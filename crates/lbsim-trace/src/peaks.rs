@@ -13,17 +13,32 @@ const MAX_WINDOW_S: u64 = 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peaks {
     /// The length of a window.
-    pub window_ns: Nanos,
+    window_ns: Nanos,
     /// The end and the number of requests of each window that is busier than all windows before it.
     records: Vec<(Nanos, u64)>,
 }
 
+/// The time window in which the most requests arrive.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Peak {
+    /// The time from the start of the trace to the start of the window.
+    pub start_ns: Nanos,
+    /// The length of the window.
+    pub window_ns: Nanos,
+    /// The requests per second in the window.
+    pub per_s: f64,
+}
+
 impl Peaks {
-    /// Returns the requests per second of the busiest window that ends by `end_ns`, or `None` if no window
-    /// does.
-    pub fn per_s_until(&self, end_ns: Nanos) -> Option<f64> {
-        let (_, requests) = self.records.iter().rfind(|(ns, _)| *ns <= end_ns)?;
-        Some(*requests as f64 / seconds(self.window_ns))
+    /// Returns the busiest window that ends by `end_ns`, or `None` if no window does. Of equally busy
+    /// windows, it returns the earliest.
+    pub fn find_until(&self, end_ns: Nanos) -> Option<Peak> {
+        let (peak_end_ns, requests) = self.records.iter().rfind(|(ns, _)| *ns <= end_ns)?;
+        Some(Peak {
+            start_ns: peak_end_ns.saturating_sub(self.window_ns),
+            window_ns: self.window_ns,
+            per_s: *requests as f64 / seconds(self.window_ns),
+        })
     }
 }
 
@@ -83,8 +98,12 @@ mod tests {
     fn a_window_has_enough_requests_unless_that_makes_it_too_long() {
         for (length_s, rate, window_s) in [(60, 300, 1), (60, 299, 2), (60, 29, 10), (4, 5, 4)] {
             let peaks = find_in(&[(length_s, rate)]);
-            assert_eq!(peaks.window_ns, window_s * SECOND);
-            assert_eq!(peaks.per_s_until(Nanos::MAX), Some(rate as f64));
+            let expected = Peak {
+                start_ns: 0,
+                window_ns: window_s * SECOND,
+                per_s: rate as f64,
+            };
+            assert_eq!(peaks.find_until(Nanos::MAX), Some(expected));
         }
     }
 
@@ -92,7 +111,10 @@ mod tests {
     #[test]
     fn a_burst_counts_only_as_far_as_it_is_replayed() {
         let peaks = find_in(&[(80, 30), (10, 120), (30, 30)]);
-        let rates = [7, 80, 84, 120].map(|end_s| peaks.per_s_until(end_s * SECOND));
-        assert_eq!(rates, [None, Some(30.0), Some(75.0), Some(120.0)]);
+        assert_eq!(peaks.find_until(7 * SECOND), None);
+        for (end_s, start_s, per_s) in [(80, 0, 30.0), (84, 76, 75.0), (120, 80, 120.0)] {
+            let peak = peaks.find_until(end_s * SECOND).expect("a peak");
+            assert_eq!((peak.start_ns, peak.per_s), (start_s * SECOND, per_s));
+        }
     }
 }
