@@ -167,3 +167,19 @@ fn a_shard_of_100_000_runs_needs_little_memory() {
     let peak = summary["peak_memory_bytes"].as_u64();
     assert!(peak.is_none_or(|bytes| bytes < 40_000_000), "{summary}");
 }
+
+/// The integers of TOML end at 2^63 - 1, but seeds do not.
+#[test]
+fn a_sweep_file_can_have_the_largest_seed() {
+    let seed = u64::MAX;
+    let sandbox = Sandbox::new(&format!("seed = {seed}\n{SWEEP}"));
+    sandbox.sweep("out");
+
+    assert!(
+        sandbox
+            .read("out/manifest.json")
+            .contains(&format!("\"seed\": {seed}"))
+    );
+    assert!(sandbox.read("out/report.html").contains("[axes]"));
+    sandbox.assert_rejects("run base.toml --out out", "results of another sweep");
+}
