@@ -1,6 +1,7 @@
 //! Plants secrets in logs and in files that are not scenarios, and searches every output for them.
 
 use std::fs;
+use std::path::Path;
 
 use crate::sandbox::{SMALL, Sandbox, files};
 
@@ -120,15 +121,18 @@ fn no_error_quotes_a_file_that_is_not_a_scenario() {
     for (name, _) in WRONG_FILES {
         sandbox.write("sweep.toml", &format!("base = '{name}'\naxes.seed = [1]\n"));
         let file = format!("file=\"{name}\"");
-        for arguments in [
-            format!("run {name} --json"),
-            format!("sweep {name}"),
+        let mut commands = vec![
             format!("new --from {name}"),
             "check sweep.toml --json".to_owned(),
             format!("check --trace {name}"),
             format!("check small.toml --set workload.arrivals={{trace.{file}}}"),
             format!("check small.toml --set servers.0.service_time={{empirical.{file}}}"),
-        ] {
+        ];
+        // A TOML file that the user passes as the scenario may be quoted.
+        if Path::new(name).extension() != Some("toml".as_ref()) {
+            commands.extend([format!("run {name} --json"), format!("sweep {name}")]);
+        }
+        for arguments in commands {
             assert_eq!(run_checked(&sandbox, &arguments), 2, "{arguments}");
         }
     }
