@@ -1,5 +1,5 @@
 # Runs the checks that take too long for every push. Each job has some steps of `cargo xtask campaign`,
-# except for `advisories`, which checks the RustSec advisories with `cargo deny` and is untested.
+# except for `advisories`, which checks the RustSec advisories with `cargo deny`. Its download is untested.
 name: nightly
 on:
   schedule:
