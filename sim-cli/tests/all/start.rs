@@ -167,3 +167,37 @@ fn new_reuses_its_copy_of_a_trace_but_never_replaces_another_file_of_that_name()
     sandbox.assert_rejects(command, "differs from the example's trace");
     assert_eq!(sandbox.read(COPY), "mine");
 }
+
+/// The test simulates a full disk with a file size limit of zero.
+#[cfg(unix)]
+#[test]
+fn new_changes_no_file_on_a_full_disk() {
+    let sandbox = Sandbox::with_files(&[("old.toml", "mine")]);
+    for file in ["old.toml", "new.toml"] {
+        let script = "trap '' XFSZ; ulimit -f 0; exec \"$0\" new \"$1\" --force";
+        let mut limited = std::process::Command::new("sh");
+        limited.args(["-c", script, env!("CARGO_BIN_EXE_lbsim"), file]);
+        let (code, _, stderr) = crate::sandbox::run(limited.current_dir(sandbox.path("")));
+        assert_eq!(code, 75, "{stderr}");
+    }
+
+    assert_eq!(sandbox.read("old.toml"), "mine");
+    assert_eq!(crate::sandbox::files(&sandbox.path("")).len(), 1);
+}
+
+#[cfg(unix)]
+#[test]
+fn new_keeps_the_permissions_of_a_file_and_writes_into_a_pipe() {
+    use std::fs::{Permissions, set_permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let sandbox = Sandbox::with_files(&[("old.toml", "mine")]);
+    let path = sandbox.path("old.toml");
+    set_permissions(&path, Permissions::from_mode(0o600)).expect("changed");
+    sandbox.stdout("new old.toml --force");
+    let mode = path.metadata().expect("a file").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+
+    let piped = sandbox.stdout("new /dev/fd/1 --force");
+    assert!(piped.starts_with(&sandbox.read("old.toml")), "{piped}");
+}
