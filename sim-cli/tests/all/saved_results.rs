@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use lbsim_runner::sweep::identity::ENGINE;
+
 use crate::sandbox::{SWEEP, Sandbox, files};
 
 /// A trace of four requests, in order of arrival.
@@ -59,4 +61,66 @@ fn shards_from_two_working_directories_belong_to_one_sweep() {
     fs::rename(first.path("out"), second.path("out")).expect("moved");
     second.shard("1/2", "out --trace a.csv");
     second.run_quietly("sweep out");
+}
+
+#[test]
+fn after_an_edit_and_new_shards_every_file_shows_the_new_results() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.sweep("out");
+    sandbox.write(
+        "base.toml",
+        &sandbox.read("base.toml").replace("70%", "30%"),
+    );
+    // Without a baseline, the sweep writes no `paired.csv`.
+    sandbox.write("sweep.toml", &SWEEP.replace("baseline", "# baseline"));
+    sandbox.sweep("new");
+
+    sandbox.shard("0/2", "out");
+    sandbox.assert_rejects("sweep out", "is missing runs");
+
+    sandbox.shard("1/2", "out");
+    sandbox.run_quietly("sweep out");
+    assert!(sandbox.results("out") == sandbox.results("new"));
+    assert!(sandbox.read("out/report.html") == sandbox.read("new/report.html"));
+}
+
+#[test]
+fn a_repeated_shard_leaves_a_finished_sweep_unchanged() {
+    let sandbox = sandbox_with_trace();
+    sandbox.sweep("out --trace a.csv");
+    let manifest = sandbox.read("out/manifest.json");
+
+    sandbox.shard("0/2", "out --trace a.csv");
+    assert_eq!(sandbox.read("out/manifest.json"), manifest);
+}
+
+#[test]
+fn results_of_another_version_are_refused_with_both_versions() {
+    const OLD_ENGINE: &str = "0.0.7 0123456789abcdef";
+    let expected = format!("`old` was written by lbsim {OLD_ENGINE}, but this is lbsim {ENGINE}");
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.shard("0/2", "new");
+
+    for out in ["old --shard 1/2", "old"] {
+        sandbox.sweep(out);
+        // Another engine gives its runs other IDs, so this engine finds none of them.
+        fs::remove_dir_all(sandbox.path("old/journal")).expect("removed");
+        let manifest = sandbox
+            .read("old/manifest.json")
+            .replace(ENGINE, OLD_ENGINE);
+
+        // Another version can also have other scenario keys, or other fields in its manifest.
+        for text in [
+            manifest.replace("backlog", "unknown"),
+            manifest.replace("scenario_file", "unknown"),
+            manifest,
+        ] {
+            sandbox.write("old/manifest.json", &text);
+            sandbox.assert_rejects("sweep old", &expected);
+            sandbox.assert_rejects("sweep new old", &expected);
+        }
+    }
+
+    sandbox.shard("1/2", "old");
+    sandbox.assert_rejects("sweep old", "is missing runs");
 }
