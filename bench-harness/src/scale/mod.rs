@@ -207,7 +207,7 @@ impl Store {
         Ok(Self {
             origin,
             earlier_runs,
-            journal: Journal::create(directory, "")?,
+            journal: Journal::create(directory, journal::Retention::Permanent)?,
         })
     }
 

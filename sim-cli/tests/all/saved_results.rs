@@ -124,3 +124,23 @@ fn results_of_another_version_are_refused_with_both_versions() {
     sandbox.shard("1/2", "old");
     sandbox.assert_rejects("sweep old", "is missing runs");
 }
+
+#[test]
+fn a_single_scenario_removes_no_run_of_a_sweep() {
+    for commands in [
+        &["sweep --servers 2,3 --details"][..],
+        &["sweep --policy random,round_robin"],
+        // The sweep reuses the run of the first command.
+        &["run --servers 2", "sweep --servers 2,3"],
+    ] {
+        let sandbox = Sandbox::new(SWEEP);
+        // The last command removes only the run of the command before it.
+        for command in commands
+            .iter()
+            .chain(&["run --servers 4", "run --servers 5"])
+        {
+            sandbox.run_quietly(&format!("{command} base.toml --replications 1 --out out"));
+        }
+        assert_eq!(sandbox.journal("out").len(), 2 + 1, "{commands:?}");
+    }
+}

@@ -15,6 +15,7 @@ use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_report::format::join_with_and;
 use lbsim_runner::files;
+use lbsim_runner::journal::Retention;
 use lbsim_runner::results_dir::{self, Access};
 use lbsim_runner::simulate::Shard;
 use sim_core::UserError;
@@ -77,7 +78,8 @@ impl RunArgs {
 /// The input is invalid, a run fails or is interrupted, or the output cannot be written.
 pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
     let shared = &args.shared;
-    let planned = args.load(custom)?;
+    let mut planned = args.load(custom)?;
+    planned.plan.retention = Retention::WhileReused;
     if let Some(log) = &args.log {
         files::check_replaceable(log, request_log::HEADER)?;
     }
