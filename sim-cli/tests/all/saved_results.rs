@@ -76,7 +76,7 @@ fn after_an_edit_and_new_shards_every_file_shows_the_new_results() {
     sandbox.sweep("new");
 
     sandbox.shard("0/2", "out");
-    sandbox.assert_rejects("sweep out", "is missing runs");
+    sandbox.assert_rejects("sweep out", "is missing 9 of 18 runs");
 
     sandbox.shard("1/2", "out");
     sandbox.run_quietly("sweep out");
@@ -122,7 +122,7 @@ fn results_of_another_version_are_refused_with_both_versions() {
     }
 
     sandbox.shard("1/2", "old");
-    sandbox.assert_rejects("sweep old", "is missing runs");
+    sandbox.assert_rejects("sweep old", "is missing 9 of 18 runs");
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn threads_and_shards_change_nothing() {
         sandbox.stdout("sweep a b c").replace(" a/", " whole/"),
         sandbox.stdout("sweep whole")
     );
-    sandbox.assert_rejects("sweep a b", "`a` is missing runs");
+    sandbox.assert_rejects("sweep a b", "`a` is missing 6 of 18 runs");
 }
 
 #[test]
