@@ -278,7 +278,7 @@ fn each_mistake_gets_a_way_forward() {
         ("run small.toml --traffic 1x,2x", "--rate"),
         ("run quickstart", "use `lbsim sweep`"),
         ("run one", "`lbsim sweep` shows them"),
-        ("run --nodes 8", "--balancers"),
+        ("run --lbs 8", "--balancers"),
         ("run --csv", "--out DIR"),
         ("run --zzz", "--set KEY=VALUE"),
         ("run --rate 4,200/s", "a comma separates values"),
