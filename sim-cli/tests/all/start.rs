@@ -179,6 +179,7 @@ fn new_changes_no_file_on_a_full_disk() {
         limited.args(["-c", script, env!("CARGO_BIN_EXE_lbsim"), file]);
         let (code, _, stderr) = crate::sandbox::run(limited.current_dir(sandbox.path("")));
         assert_eq!(code, 75, "{stderr}");
+        assert!(!stderr.contains(".lbsim-"), "{stderr}");
     }
 
     assert_eq!(sandbox.read("old.toml"), "mine");
