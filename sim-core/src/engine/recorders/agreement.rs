@@ -40,6 +40,73 @@ struct Progress {
     known_ns: Option<Nanos>,
 }
 
+impl Progress {
+    /// Checks which nodes have seen the change by `quantum`.
+    fn advance(
+        &mut self,
+        params: &RunParams,
+        quantum: u64,
+        statuses: &NodeStatuses,
+        nodes: &[ClusterView],
+    ) {
+        let change = self.change;
+        let node_count = params.context.nodes;
+        let elapsed_ns = (quantum - change.quantum) * params.context.ticks.quantum_ns;
+        let is_observer = |node: u32| node != change.node && statuses.is_up(node);
+        let knows = |node: u32| nodes[node as usize].considers_alive(change.node) == change.is_up;
+
+        if self.first_ns.is_none() && (0..node_count).any(|node| is_observer(node) && knows(node)) {
+            self.first_ns = Some(elapsed_ns);
+        }
+
+        while self.observer < node_count && (!is_observer(self.observer) || knows(self.observer)) {
+            self.observer += 1;
+        }
+        self.known_ns = (self.observer == node_count).then_some(elapsed_ns);
+    }
+}
+
+/// Returns whether every observer believes `is_alive` of every subject. Only nodes that are up
+/// count, and a subject is not an observer.
+fn all_believe(
+    observers: &Observers,
+    is_alive: bool,
+    statuses: &NodeStatuses,
+    nodes: &[ClusterView],
+) -> bool {
+    let nodes_up = |ids: &[Range<u32>]| -> Vec<u32> {
+        ids.iter()
+            .cloned()
+            .flatten()
+            .filter(|&id| statuses.is_up(id))
+            .collect()
+    };
+    let subjects = nodes_up(&observers.subjects);
+
+    for observer in nodes_up(&observers.nodes) {
+        if subjects.contains(&observer) {
+            continue;
+        }
+        let view = &nodes[observer as usize];
+        if subjects
+            .iter()
+            .any(|&subject| view.considers_alive(subject) != is_alive)
+        {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns the index of the event that caused `change`.
+fn find_cause(params: &RunParams, change: MembershipChange) -> Option<usize> {
+    params.events.iter().position(|event| {
+        event.at_ns == change.quantum * params.context.ticks.quantum_ns
+            && event.is_up() == change.is_up
+            && event.nodes.iter().any(|ids| ids.contains(&change.node))
+    })
+}
+
 impl Agreement {
     /// Starts to track a change. It supersedes any pending change of the same node.
     pub(crate) fn expect(&mut self, change: MembershipChange) {
@@ -63,44 +130,28 @@ impl Agreement {
         statuses: &NodeStatuses,
         nodes: &[ClusterView],
     ) {
-        let is_forming =
-            |pending: &[Progress]| pending.iter().any(|progress| progress.change.is_initial);
-        let was_forming = is_forming(&self.pending);
-        for Progress {
-            change,
-            observer,
-            first_ns,
-            known_ns,
-        } in &mut self.pending
-        {
-            let elapsed_ns = (quantum - change.quantum) * params.context.ticks.quantum_ns;
-            let is_observer = |node: u32| node != change.node && statuses.is_up(node);
-            let knows =
-                |node: u32| nodes[node as usize].considers_alive(change.node) == change.is_up;
-            if first_ns.is_none()
-                && (0..params.context.nodes).any(|node| is_observer(node) && knows(node))
-            {
-                *first_ns = Some(elapsed_ns);
-            }
-            while *observer < params.context.nodes && (!is_observer(*observer) || knows(*observer))
-            {
-                *observer += 1;
-            }
-            *known_ns = (*observer == params.context.nodes).then_some(elapsed_ns);
+        let now_ns = quantum * params.context.ticks.quantum_ns;
+        let was_forming = self.is_forming();
+
+        for progress in &mut self.pending {
+            progress.advance(params, quantum, statuses, nodes);
         }
-        self.ended.extend(
-            self.pending
-                .extract_if(.., |progress| progress.known_ns.is_some()),
-        );
-        if was_forming && !is_forming(&self.pending) {
-            self.formed_ns = Some(quantum * params.context.ticks.quantum_ns);
+        let known = self
+            .pending
+            .extract_if(.., |progress| progress.known_ns.is_some());
+        self.ended.extend(known);
+
+        if was_forming && !self.is_forming() {
+            self.formed_ns = Some(now_ns);
         }
-        self.update_observers(
-            params,
-            quantum * params.context.ticks.quantum_ns,
-            statuses,
-            nodes,
-        );
+        self.update_observers(params, now_ns, statuses, nodes);
+    }
+
+    /// Returns whether some of the initial nodes do not know each other yet.
+    fn is_forming(&self) -> bool {
+        self.pending
+            .iter()
+            .any(|progress| progress.change.is_initial)
     }
 
     /// Records the pauses of nodes, and the ends of pauses and partitions, that all observers know of.
@@ -117,30 +168,18 @@ impl Agreement {
             if event.observers.is_empty() || !is_current {
                 continue;
             }
-            let agree = |Observers {
-                             nodes: ids,
-                             subjects,
-                         }: &Observers| {
-                let running = |ids: &[Range<u32>]| -> Vec<u32> {
-                    ids.iter()
-                        .cloned()
-                        .flatten()
-                        .filter(|&id| statuses.is_up(id))
-                        .collect()
-                };
-                let subjects = running(subjects);
-                running(ids)
-                    .into_iter()
-                    .filter(|id| !subjects.contains(id))
-                    .all(|id| {
-                        let view = &nodes[id as usize];
-                        subjects
-                            .iter()
-                            .all(|&subject| view.considers_alive(subject) == event.is_end)
-                    })
-            };
+
             let agreed_ns = self.agreed_ns.entry(index).or_default();
-            if agreed_ns.is_none() && event.observers.iter().all(agree) {
+            if agreed_ns.is_some() {
+                continue;
+            }
+
+            let subjects_are_alive = event.is_end;
+            let all_agree = event
+                .observers
+                .iter()
+                .all(|observers| all_believe(observers, subjects_are_alive, statuses, nodes));
+            if all_agree {
                 *agreed_ns = Some(now_ns - event.at_ns);
             }
         }
@@ -153,20 +192,25 @@ impl Agreement {
             formed_ns: self.formed_ns,
             ..MembershipResult::default()
         };
+
         for (event, agreed_ns) in self.agreed_ns {
             // No message is that fast, so no node had to change its belief.
             if agreed_ns != Some(0) {
                 events[event].notices.record(agreed_ns);
             }
         }
-        let all = self.ended.into_iter().chain(self.pending);
-        for Progress {
-            change,
-            first_ns,
-            known_ns,
-            ..
-        } in all.filter(|progress| !progress.change.is_initial)
-        {
+
+        for progress in self.ended.into_iter().chain(self.pending) {
+            let Progress {
+                change,
+                first_ns,
+                known_ns,
+                ..
+            } = progress;
+            if change.is_initial {
+                continue;
+            }
+
             if let Some(known_ns) = known_ns {
                 result.changes_known += 1;
                 result.known_sum_ns += u128::from(known_ns);
@@ -174,13 +218,9 @@ impl Agreement {
             } else {
                 result.changes_missed += 1;
             }
-            let cause = params.events.iter().position(|event| {
-                event.at_ns == change.quantum * params.context.ticks.quantum_ns
-                    && event.is_up() == change.is_up
-                    && event.nodes.iter().any(|ids| ids.contains(&change.node))
-            });
+
             // No message is that fast, so no node had to change its belief.
-            if let Some(event) = cause
+            if let Some(event) = find_cause(params, change)
                 && known_ns != Some(0)
             {
                 events[event].notices.add(&Notices {
@@ -191,6 +231,7 @@ impl Agreement {
                 });
             }
         }
+
         result
     }
 }
