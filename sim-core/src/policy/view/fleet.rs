@@ -27,7 +27,9 @@ impl View {
         is_listed: impl Fn(ServerId) -> bool,
     ) {
         let Some(fleet) = &self.fleet else { return };
-        let (mut joined, mut left) = (Vec::new(), Vec::new());
+
+        let mut joined = Vec::new();
+        let mut left = Vec::new();
         for server in servers {
             let was_in = fleet.members.binary_search(&server.0).is_ok();
             let reasons = self.reasons(server);
@@ -46,11 +48,13 @@ impl View {
         if joined.is_empty() && left.is_empty() {
             return;
         }
+
         left.sort_unstable();
         let mut members = [&fleet.members[..], &joined].concat();
         members.retain(|server| left.binary_search(server).is_err());
         members.sort_unstable();
         members.dedup();
+
         self.fleet = Some(Arc::new(ServerSubset { members }));
         self.server_list_changes += 1;
     }
