@@ -103,19 +103,29 @@ impl Means {
     }
 }
 
-impl Policy for C3 {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+impl C3 {
+    /// Fills `compared` with a random sample of the eligible servers, or with all of them.
+    #[inline]
+    fn draw_replicas(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) {
         let gate = self.config.capacity_gate;
         self.compared.clear();
-        if self.config.replicas.is_none() {
+
+        let Some(replicas) = self.config.replicas else {
             self.compared
                 .extend(candidates.eligible(gate).map(ServerId));
-        }
-        for _ in 0..self.config.replicas.unwrap_or(0) {
+            return;
+        };
+        for _ in 0..replicas {
             let drawn = candidates.draw_other(gate, &self.compared, stream);
             let Some(server) = drawn else { break };
             self.compared.push(ServerId(server));
         }
+    }
+}
+
+impl Policy for C3 {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+        self.draw_replicas(candidates, stream);
         let Self {
             config,
             nodes,
@@ -123,11 +133,14 @@ impl Policy for C3 {
             compared,
             ..
         } = self;
+
         let score = |server: &ServerId| {
             means[server.index()].score(candidates.state(server.0).local_in_flight, *nodes)
         };
         let scored = compared.iter().map(|server| (score(server), *server));
         let (lowest, mut best) = scored.min_by(|a, b| a.0.total_cmp(&b.0))?;
+
+        // A sample is in random order already. Among all servers, the lowest ID would win every tie.
         if config.replicas.is_none() {
             let mut tied = compared
                 .iter()
@@ -135,12 +148,15 @@ impl Policy for C3 {
             let position = uniform_below(stream, tied.clone().count() as u32);
             best = *tied.nth(position as usize)?;
         }
+
+        // Without a refresh, a server that was slow once might never be measured again.
         if stream.random_bool(config.refresh) {
             let winner = means[best.index()];
             for loser in compared.iter().filter(|&&server| server != best) {
                 means[loser.index()].approach(&winner, config.alpha);
             }
         }
+
         Some(best)
     }
 
@@ -157,7 +173,8 @@ impl Policy for C3 {
 
     fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
         if signal.kind == SignalKind::Response {
-            let (alpha, means) = (self.config.alpha, &mut self.means[signal.server as usize]);
+            let alpha = self.config.alpha;
+            let means = &mut self.means[signal.server as usize];
             update_mean(&mut means.service_ns, alpha, f64::from(signal.latency_ns));
             update_mean(&mut means.waiting, alpha, f64::from(signal.waiting));
         }

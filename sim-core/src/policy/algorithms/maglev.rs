@@ -32,7 +32,8 @@ settings! {
 
 impl Parameters for MaglevConfig {
     fn check(&self, checker: &mut Checker) {
-        let (size, servers) = (self.table_size, checker.limits.max_servers);
+        let size = self.table_size;
+        let servers = checker.limits.max_servers;
         let prime = |min: u64| {
             let prime = next_prime(min.min(MAX_TABLE_SIZE.into()) as u32);
             prime
@@ -68,7 +69,8 @@ impl Parameters for MaglevConfig {
 impl MaglevConfig {
     /// Returns the lookup table of one load balancer.
     pub(crate) fn table(&self, context: &PolicyContext) -> FleetTable<Maglev> {
-        let (size, hasher) = (self.table_size, context.hasher);
+        let size = self.table_size;
+        let hasher = context.hasher;
         FleetTable::new(context, move |weights| Maglev::new(weights, size, hasher))
     }
 }

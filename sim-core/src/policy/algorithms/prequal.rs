@@ -138,10 +138,8 @@ impl Prequal {
         move |response| {
             let is_hot = min_hot_rif.is_some_and(|min_rif| response.rif >= min_rif);
             // The bits of a non-negative `f32` sort like its value and fit into 31 bits.
-            let (rif, latency) = (
-                u64::from(response.rif),
-                u64::from(response.latency_ns.to_bits()),
-            );
+            let rif = u64::from(response.rif);
+            let latency = u64::from(response.latency_ns.to_bits());
             if is_hot {
                 1 << 63 | rif << 31 | latency
             } else {
@@ -166,23 +164,27 @@ impl Policy for Prequal {
         self.remove_expired(candidates.at_ns());
         let gate = self.config.capacity_gate;
         let rank = self.rank();
-        let (mut best, mut count) = ((u64::MAX, 0), 0);
+
+        let mut best_rank = u64::MAX;
+        let mut best_server = 0;
+        let mut eligible_count = 0;
         for response in &self.pool {
             if candidates.is_eligible(response.server, gate) {
-                count += 1;
+                eligible_count += 1;
                 let rank = rank(response);
                 // The pool is in order of arrival, so the older response wins a tie.
-                if rank < best.0 {
-                    best = (rank, response.server);
+                if rank < best_rank {
+                    best_rank = rank;
+                    best_server = response.server;
                 }
             }
         }
-        if count < 2 {
-            candidates.draw_eligible(gate, stream)
-        } else {
-            Some(best.1)
+
+        // A single response leaves nothing to compare.
+        if eligible_count < 2 {
+            return candidates.draw_eligible(gate, stream).map(ServerId);
         }
-        .map(ServerId)
+        Some(ServerId(best_server))
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
@@ -205,31 +207,33 @@ impl Policy for Prequal {
         if signal.kind != SignalKind::Probe {
             return;
         }
+
         self.remove_expired(at_ns);
         self.recent_rifs.add(signal.load);
+
+        // The response replaces the server's previous response, or the oldest in a full pool.
         let previous = self
             .pool
             .iter()
             .position(|response| response.server == signal.server);
         let is_full = self.pool.len() == self.config.pool as usize;
-        if let Some(index) = previous.or(is_full.then_some(0)) {
+        if let Some(index) = previous {
             self.pool.remove(index);
+        } else if is_full {
+            self.pool.remove(0);
         }
+
+        // Rounding at random keeps the mean number of uses exact.
         let uses = self.config.uses(self.servers);
         let mut uses_left = uses as u32;
         if uses_left < u32::MAX {
             uses_left += u32::from(self.rounding.random_bool(uses.fract()));
         }
-        let SignalMessage {
-            server,
-            load: rif,
-            latency_ns,
-            ..
-        } = *signal;
+
         self.pool.push(ProbeResponse {
-            server,
-            rif,
-            latency_ns,
+            server: signal.server,
+            rif: signal.load,
+            latency_ns: signal.latency_ns,
             arrived_ns: at_ns,
             uses_left,
         });

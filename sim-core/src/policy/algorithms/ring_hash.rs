@@ -37,7 +37,8 @@ settings! {
 
 impl Parameters for RingHashConfig {
     fn check(&self, checker: &mut Checker) {
-        let (min_size, max_size) = (self.minimum_ring_size, self.maximum_ring_size);
+        let min_size = self.minimum_ring_size;
+        let max_size = self.maximum_ring_size;
         let message = ErrorMessage::new("is out of range")
             .allowed(format!("minimum_ring_size ({min_size}) to {MAX_RING_SIZE}"));
         checker.check(
@@ -57,7 +58,8 @@ impl Parameters for RingHashConfig {
 
     fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         if self.takes_nearest {
-            let (config, hasher) = (self.clone(), context.hasher);
+            let config = self.clone();
+            let hasher = context.hasher;
             let build = move |weights: &[f64]| NearestRing(config.build_ring(weights, hasher));
             let table = FleetTable::new(context, build);
             boxed(HashPolicy::new(context, table, &self.keyed))
@@ -70,7 +72,8 @@ impl Parameters for RingHashConfig {
 impl RingHashConfig {
     /// Returns the ring of one load balancer.
     pub(crate) fn table(&self, context: &PolicyContext) -> FleetTable<Ring> {
-        let (config, hasher) = (self.clone(), context.hasher);
+        let config = self.clone();
+        let hasher = context.hasher;
         FleetTable::new(context, move |weights| config.build_ring(weights, hasher))
     }
 

@@ -130,24 +130,28 @@ impl TwoChoices {
             ties,
             capacity_gate,
         } = self.config;
+        // `None` stands for `replacement = "next"`.
+        let takes_next_on_repeat = replacement.is_none();
+        let allows_repeats = replacement == Some(true);
+
         let mut best = MinTracker::default();
         self.drawn.clear();
         for _ in 0..choices.unwrap_or(0) {
-            let drawn = match replacement {
-                Some(_) => candidates.draw_other(capacity_gate, &self.drawn, stream),
-                None => self.draw_or_next(candidates, stream),
+            let drawn = if takes_next_on_repeat {
+                self.draw_or_next(candidates, stream)
+            } else {
+                candidates.draw_other(capacity_gate, &self.drawn, stream)
             };
             let Some(server) = drawn else { break };
-            if replacement != Some(true) {
+            if !allows_repeats {
                 self.drawn.push(ServerId(server));
             }
+
             let load = signal.load(candidates, candidates.state(server));
-            best.offer(
-                load,
-                server,
-                (ties == DrawTies::Random).then_some(&mut *stream),
-            );
+            let tie_breaker = (ties == DrawTies::Random).then_some(&mut *stream);
+            best.offer(load, server, tie_breaker);
         }
+
         best.server()
     }
 
@@ -211,18 +215,21 @@ impl Policy for TwoChoices {
         if self.distinct_pair && candidates.len() >= 2 {
             // If both are eligible, the pair is uniform among the eligible ones.
             let (a, b) = distinct_pair(stream, candidates.len());
-            let (state_a, state_b) = (candidates.state(a), candidates.state(b));
+            let state_a = candidates.state(a);
+            let state_b = candidates.state(b);
+
             // Both are nearly always eligible, so `&` is faster than a short-circuiting `&&`.
-            let are_eligible = |gate| {
+            let check_pair = |gate| {
                 candidates.is_eligible_with_state(a, state_a, gate)
                     & candidates.is_eligible_with_state(b, state_b, gate)
             };
-            let is_gated = self.config.capacity_gate;
-            let are_eligible = if is_gated {
-                are_eligible(true)
+            // With a constant argument, the compiler can specialize each call.
+            let are_eligible = if self.config.capacity_gate {
+                check_pair(true)
             } else {
-                are_eligible(false)
+                check_pair(false)
             };
+
             if are_eligible {
                 let load_a = self.config.signal.load(candidates, state_a);
                 let load_b = self.config.signal.load(candidates, state_b);
@@ -230,13 +237,11 @@ impl Policy for TwoChoices {
                     return Some(ServerId(if uniform_below(stream, 2) == 0 { b } else { a }));
                 }
                 // Avoid a branch, because the CPU cannot predict this comparison.
-                return Some(ServerId(std::hint::select_unpredictable(
-                    load_b < load_a,
-                    b,
-                    a,
-                )));
+                let less_loaded = std::hint::select_unpredictable(load_b < load_a, b, a);
+                return Some(ServerId(less_loaded));
             }
         }
+
         // Pass a copy, so that the fast path can keep `candidates` in registers.
         let candidates = *candidates;
         self.choose_sequentially(&candidates, stream)
@@ -246,15 +251,19 @@ impl Policy for TwoChoices {
 impl TwoChoices {
     /// Loads into the CPU cache the states that the next `arrivals` selections will probably read.
     pub(crate) fn prefetch(&self, view: &View, stream: &SimRng, arrivals: usize) {
-        if self.distinct_pair {
-            let mut stream = stream.clone();
-            let servers = view.states().len() as u32;
-            let touch = |sum, _| {
-                let (a, b) = distinct_pair(&mut stream, servers);
-                sum ^ view.states()[ServerId(a)].local_in_flight
-                    ^ view.states()[ServerId(b)].local_in_flight
-            };
-            std::hint::black_box((0..arrivals).fold(0, touch));
+        if !self.distinct_pair {
+            return;
         }
+
+        let mut stream = stream.clone();
+        let servers = view.states().len() as u32;
+        let mut checksum = 0;
+        for _ in 0..arrivals {
+            let (a, b) = distinct_pair(&mut stream, servers);
+            checksum ^= view.states()[ServerId(a)].local_in_flight;
+            checksum ^= view.states()[ServerId(b)].local_in_flight;
+        }
+        // The compiler would remove reads whose result is unused.
+        std::hint::black_box(checksum);
     }
 }

@@ -31,7 +31,7 @@ struct Member {
     rank: u64,
     before: u32,
     after: u32,
-    /// Index of the bucket's head, or 0 if the item has no key.
+    /// Index of the bucket's head, or [`SENTINEL`] if the item has no key.
     head: u32,
 }
 
@@ -45,17 +45,17 @@ struct Head {
 }
 
 const NO_KEY: u64 = u64::MAX;
+/// The index of the head that belongs to no bucket. Its key is [`NO_KEY`].
+const SENTINEL: u32 = 0;
 
 impl BucketQueue {
     /// Creates a queue for the items `0..items`. No item has a key yet.
     pub(crate) fn new(items: usize) -> Self {
-        let (members, heads) = (
-            vec![Member::default(); items + 1],
-            vec![Head {
-                key: NO_KEY,
-                ..Head::default()
-            }],
-        );
+        let members = vec![Member::default(); items + 1];
+        let heads = vec![Head {
+            key: NO_KEY,
+            ..Head::default()
+        }];
         Self {
             members,
             items: items as u32,
@@ -69,56 +69,68 @@ impl BucketQueue {
     /// Returns whether anything changed.
     #[inline]
     pub(crate) fn set(&mut self, item: u32, new: Option<(f64, u64)>) -> bool {
-        let (key, rank) = new.map_or((NO_KEY, 0), |(key, rank)| (to_ordered_bits(key), rank));
+        let (key, rank) = match new {
+            Some((key, rank)) => (to_ordered_bits(key), rank),
+            None => (NO_KEY, 0),
+        };
         let old = self.members[item as usize];
         if (self.heads[old.head as usize].key, old.rank) == (key, rank) {
             return false;
         }
+
+        // The search starts at the old bucket, so it must come before that bucket is removed.
         let head = if key == NO_KEY {
-            0
+            SENTINEL
         } else {
             self.head(key, old.head)
         };
-        if old.head != 0 {
+
+        if old.head != SENTINEL {
             self.link(old.before, old.after);
-            if old.before == old.after && old.head != head {
+            let was_alone = old.before == old.after;
+            if was_alone && old.head != head {
                 let Head { lower, higher, .. } = self.heads[old.head as usize];
                 self.link_heads(lower, higher);
                 self.unused.push(old.head);
             }
         }
-        let (mut before, mut after) = (0, 0);
-        if head != 0 {
-            after = self.items + head;
-            before = self.members[after as usize].before;
-            // Search backward from the end. The head has rank 0, so the search stops there.
-            while let Member {
-                rank: other,
-                before: next,
-                ..
-            } = self.members[before as usize]
-                && other >= rank
-                && before < self.items
-                && (other, before) > (rank, item)
-            {
-                (before, after) = (next, before);
-            }
-            self.members[before as usize].after = item;
-            self.members[after as usize].before = item;
-        }
-        self.members[item as usize] = Member {
+
+        let mut member = Member {
             rank,
-            before,
-            after,
             head,
+            ..Member::default()
         };
+        if head != SENTINEL {
+            (member.before, member.after) = self.find_neighbors(head, rank, item);
+            self.members[member.before as usize].after = item;
+            self.members[member.after as usize].before = item;
+        }
+        self.members[item as usize] = member;
         true
+    }
+
+    /// Returns the members of the bucket `head` that belong before and after `item` with `rank`.
+    #[inline]
+    fn find_neighbors(&self, head: u32, rank: u64, item: u32) -> (u32, u32) {
+        let mut after = self.items + head;
+        let mut before = self.members[after as usize].before;
+
+        // Search backward from the end. The head has rank 0, so the search stops there.
+        while let other = self.members[before as usize]
+            && other.rank >= rank
+            && before < self.items
+            && (other.rank, before) > (rank, item)
+        {
+            after = before;
+            before = other.before;
+        }
+        (before, after)
     }
 
     /// Returns the item with the smallest key, rank and index, or `None` if no item has a key.
     pub(crate) fn first(&self) -> Option<u32> {
-        let lowest_head = self.heads[0].higher;
-        (lowest_head != 0).then(|| self.members[(self.items + lowest_head) as usize].after)
+        let lowest_head = self.heads[SENTINEL as usize].higher;
+        (lowest_head != SENTINEL).then(|| self.members[(self.items + lowest_head) as usize].after)
     }
 
     /// Returns the head for `key`, and adds one if there is none. The search starts at head `at`.
@@ -134,15 +146,17 @@ impl BucketQueue {
         if heads[next as usize].key == key {
             return next;
         }
+
         while heads[at as usize].key < key {
             at = heads[at as usize].higher;
         }
         while let Head { lower, .. } = heads[at as usize]
-            && lower != 0
+            && lower != SENTINEL
             && heads[lower as usize].key >= key
         {
             at = lower;
         }
+
         if heads[at as usize].key == key {
             at
         } else {

@@ -62,7 +62,8 @@ impl<T: Send + Sync + 'static> FleetTable<T> {
         context: &PolicyContext,
         build: impl Fn(&[f64]) -> T + Send + Sync + 'static,
     ) -> Self {
-        let (fleet, shared) = (context.initial_fleet.clone(), context.tables.clone());
+        let fleet = context.initial_fleet.clone();
+        let shared = context.tables.clone();
         let build: Build<T> = Box::new(build);
         Self {
             table: shared.get_or_build(&fleet, &context.weights, &build),

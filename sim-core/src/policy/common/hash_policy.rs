@@ -53,8 +53,8 @@ impl<T: HashTable> HashPolicy<T> {
             overflow,
             capacity_gate,
         } = *config;
-        let bound = |factor| LoadBound::new(factor, overflow, &context.weights);
-        let bound = hash_balance_factor.map(bound);
+        let bound =
+            hash_balance_factor.map(|factor| LoadBound::new(factor, overflow, &context.weights));
         Self {
             table,
             hasher: context.hasher,
@@ -71,20 +71,27 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPoli
         let hash = self.hasher.key(candidates.key());
         let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
         let table = self.table.get(candidates);
+
         let mut sequence = table.sequence(hash);
-        let first = sequence
+        let early_match = sequence
             .by_ref()
             .take(MAX_RANDOM_DRAWS as usize)
-            .find(is_eligible)
-            .or_else(|| {
-                // Walking the rest of the table is slow, so stop here if no server is eligible.
-                let count = candidates.eligible(gate).count() as u64;
-                let position = hash.checked_rem(count)? as usize;
-                // Servers without a table entry get keys only if no other server is eligible.
-                sequence
-                    .find(is_eligible)
-                    .or_else(|| candidates.eligible(gate).nth(position))
-            })?;
+            .find(is_eligible);
+        let first = if let Some(server) = early_match {
+            server
+        } else {
+            // Walking the rest of the table is slow, so stop here if no server is eligible.
+            let eligible_count = candidates.eligible(gate).count() as u64;
+            if eligible_count == 0 {
+                return None;
+            }
+            // Servers without a table entry get keys only if no other server is eligible.
+            let position = (hash % eligible_count) as usize;
+            sequence
+                .find(is_eligible)
+                .or_else(|| candidates.eligible(gate).nth(position))?
+        };
+
         let Some(bound) = &mut self.bound else {
             return Some(ServerId(first));
         };
@@ -92,15 +99,13 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPoli
         if bound.has_room(first, in_flight(first)) {
             return Some(ServerId(first));
         }
+
+        // The quick test has failed. The exact bound depends on which servers are usable.
         self.tracker.update(candidates, |server| {
             bound.set_usable(server, is_eligible(&server))
         });
-        Some(ServerId(bound.select(
-            hash,
-            first,
-            table.sequence(hash),
-            in_flight,
-        )))
+        let server = bound.select(hash, first, table.sequence(hash), in_flight);
+        Some(ServerId(server))
     }
 
     fn on_state_change(&mut self, server: ServerId, state: &ServerState) {

@@ -52,10 +52,10 @@ impl ChangeTracker {
         candidates: &Candidates<'_>,
         mut refresh: impl FnMut(u32) -> bool,
     ) {
-        if self
+        let is_last_scan_valid = self
             .validity
-            .is_some_and(|validity| candidates.is_scan_valid(&validity))
-        {
+            .is_some_and(|validity| candidates.is_scan_valid(&validity));
+        if is_last_scan_valid {
             // Sort, because events arrive in no fixed order and may repeat a server.
             self.changed.extend(candidates.excluded());
             match &mut self.changed[..] {
@@ -70,21 +70,25 @@ impl ChangeTracker {
                 }
             }
         } else {
+            // Any server may have changed.
             self.changed.clear();
             self.changed.extend(0..candidates.len());
             self.servers = candidates.len() as usize;
             self.validity = Some(candidates.scan_validity());
         }
+
         for &server in &self.changed {
             refresh(server);
         }
         self.changed.clear();
+
         if cfg!(debug_assertions) && candidates.at_ns().is_multiple_of(VERIFY_ONE_IN) {
             assert!(
                 (0..candidates.len()).all(|server| !refresh(server)),
                 "a change was missed"
             );
         }
+
         // The exclusion ends with this selection, so refresh that server next time too.
         self.changed.extend(candidates.excluded());
     }

@@ -65,22 +65,29 @@ impl TournamentTree {
         let order = new.map_or(NO_KEY, |(key, rank)| {
             u128::from(to_ordered_bits(key)) << 64 | u128::from(to_ordered_bits(rank))
         });
-        let (orders, matches) = (&mut self.orders[..], &mut self.matches[..]);
-        if std::mem::replace(&mut orders[item as usize], order) == order {
+        let orders = &mut self.orders[..];
+        let matches = &mut self.matches[..];
+        let old_order = std::mem::replace(&mut orders[item as usize], order);
+        if old_order == order {
             return false;
         }
+
+        // Replay the matches from the item's first match up to the final.
         let mut at = orders.len() / 2 + item as usize / 2;
         let mut players = matches[at];
         while at > 0 {
             let [first, second] = players;
-            let is_second = orders[second as usize] < orders[first as usize];
-            let winner = if is_second { second } else { first };
-            let next = &mut matches[at / 2];
-            if winner == next[at % 2] && winner != item {
+            let second_wins = orders[second as usize] < orders[first as usize];
+            let winner = if second_wins { second } else { first };
+
+            let next_match = &mut matches[at / 2];
+            let side = at % 2;
+            // If another item wins as it did before, no later match can change.
+            if winner == next_match[side] && winner != item {
                 break;
             }
-            next[at % 2] = winner;
-            players = *next;
+            next_match[side] = winner;
+            players = *next_match;
             at /= 2;
         }
         true

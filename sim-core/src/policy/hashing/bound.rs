@@ -114,51 +114,73 @@ impl LoadBound {
         mut sequence: impl Iterator<Item = u32>,
         in_flight: impl Fn(u32) -> u32,
     ) -> u32 {
-        let (slots, weights) = (self.slots(), &self.weights);
         if self.weight_before.is_empty() {
-            self.usable_weight = 0.0;
-            for (&is_usable, weight) in self.usable.iter().zip(&**weights) {
-                self.weight_before.push(self.usable_weight);
-                self.usable_weight += if is_usable { *weight } else { 0.0 };
-            }
+            self.sum_usable_weights();
         }
-        let total = self.usable_weight;
+
+        let slots = self.slots();
         match self.overflow {
-            Overflow::Next => {
-                let slots_up_to = |weight: f64| (weight * slots / total) as u64;
-                let has_room = |server: u32| {
-                    let (index, in_flight) = (server as usize, u64::from(in_flight(server)));
-                    let before = self.weight_before[index];
-                    let slots = (slots_up_to(before + weights[index]) - slots_up_to(before)).max(1);
-                    self.usable[index] && in_flight < slots
-                };
-                sequence.find(|&server| has_room(server)).unwrap_or(first)
-            }
-            Overflow::Jump => {
-                let overload = |server: u32| {
-                    let share = slots * weights[server as usize] / total;
-                    f64::from(in_flight(server)) / share.ceil().max(1.0)
-                };
-                let mut best = (overload(first), first);
-                let mut order = SimRng::seed_from_u64(hash);
-                let usable = (0..).zip(&self.usable).filter(|(_, is_usable)| **is_usable);
-                self.order.clear();
-                self.order.extend(usable.map(|(server, _)| server));
-                let mut remaining = self.order.len();
-                // A Fisher-Yates shuffle that stops as soon as a server has room.
-                while best.0 > 1.0 && remaining > 0 {
-                    let drawn = uniform_below(&mut order, remaining as u32) as usize;
-                    remaining -= 1;
-                    self.order.swap(drawn, remaining);
-                    let server = self.order[remaining];
-                    let overload = overload(server);
-                    if overload < best.0 {
-                        best = (overload, server);
-                    }
-                }
-                best.1
+            Overflow::Next => sequence
+                .find(|&server| {
+                    self.usable[server as usize]
+                        && u64::from(in_flight(server)) < self.rounded_share(server, slots)
+                })
+                .unwrap_or(first),
+            Overflow::Jump => self.jump(hash, first, slots, in_flight),
+        }
+    }
+
+    /// Fills the empty `weight_before`, and sets `usable_weight`.
+    fn sum_usable_weights(&mut self) {
+        self.usable_weight = 0.0;
+        for (&is_usable, weight) in self.usable.iter().zip(&*self.weights) {
+            self.weight_before.push(self.usable_weight);
+            self.usable_weight += if is_usable { *weight } else { 0.0 };
+        }
+    }
+
+    /// Returns a usable server's part of the `slots`, which is at least 1. Rounding the running total
+    /// instead of each part loses no slot.
+    #[inline]
+    fn rounded_share(&self, server: u32, slots: f64) -> u64 {
+        let slots_up_to = |weight: f64| (weight * slots / self.usable_weight) as u64;
+        let start = self.weight_before[server as usize];
+        let end = start + self.weights[server as usize];
+        (slots_up_to(end) - slots_up_to(start)).max(1)
+    }
+
+    /// Tries `first`, and then the usable servers in an order that depends on `hash`. Returns the
+    /// first server that has room, or else the least overloaded server.
+    fn jump(&mut self, hash: u64, first: u32, slots: f64, in_flight: impl Fn(u32) -> u32) -> u32 {
+        // A server has room while its overload is at most 1.
+        let overload_of = |server: u32| {
+            let share = slots * self.weights[server as usize] / self.usable_weight;
+            f64::from(in_flight(server)) / share.ceil().max(1.0)
+        };
+        let mut best_server = first;
+        let mut lowest_overload = overload_of(first);
+
+        let usable = (0..).zip(&self.usable).filter(|(_, is_usable)| **is_usable);
+        self.order.clear();
+        self.order.extend(usable.map(|(server, _)| server));
+
+        // A Fisher-Yates shuffle that stops as soon as a server has room.
+        let mut rng = SimRng::seed_from_u64(hash);
+        let mut remaining = self.order.len();
+        while lowest_overload > 1.0 && remaining > 0 {
+            let drawn = uniform_below(&mut rng, remaining as u32) as usize;
+            remaining -= 1;
+            self.order.swap(drawn, remaining);
+
+            let server = self.order[remaining];
+            let overload = overload_of(server);
+            if overload < lowest_overload {
+                lowest_overload = overload;
+                best_server = server;
             }
         }
+
+        best_server
     }
 }
 

@@ -30,11 +30,38 @@ const FREE: u32 = u32::MAX;
 struct FillState {
     server: u32,
     weight: f64,
+    /// The server takes its next turn when the round times its weight reaches this value.
     target: f64,
     /// The next entry of the server's permutation.
     entry: u64,
     /// The step between entries of the permutation.
     skip: u64,
+}
+
+impl FillState {
+    /// Starts the server's permutation of `size` entries, which two independent hashes define.
+    fn new(server: u32, weight: f64, size: u64, hasher: Hasher) -> Self {
+        Self {
+            server,
+            weight,
+            target: 0.0,
+            entry: hasher.server(server, 0) % size,
+            // `size` is prime, so any step in `1..size` visits every entry.
+            skip: hasher.server(server, 1) % (size - 1).max(1) + 1,
+        }
+    }
+
+    /// Claims the next free entry of the server's permutation. There must be a free entry.
+    #[inline]
+    fn claim_entry(&mut self, entries: &mut [u32]) {
+        let size = entries.len() as u64;
+        while entries[self.entry as usize] != FREE {
+            // This is `% size` without a division.
+            self.entry += self.skip;
+            self.entry = self.entry.min(self.entry.wrapping_sub(size));
+        }
+        entries[self.entry as usize] = self.server;
+    }
 }
 
 impl Maglev {
@@ -45,14 +72,9 @@ impl Maglev {
         let mut states: Vec<FillState> = (0..)
             .zip(weights)
             .filter(|(_, weight)| **weight > 0.0)
-            .map(|(server, &weight)| FillState {
-                server,
-                weight,
-                target: 0.0,
-                entry: hasher.server(server, 0) % size,
-                skip: hasher.server(server, 1) % (size - 1).max(1) + 1,
-            })
+            .map(|(server, &weight)| FillState::new(server, weight, size, hasher))
             .collect();
+
         let mut entries = vec![FREE; size as usize];
         let mut remaining = entries.len();
         let mut round = 0.0;
@@ -62,19 +84,16 @@ impl Maglev {
                 if remaining == 0 {
                     break;
                 }
+                // The heaviest server takes a turn in every round, and lighter servers skip rounds.
                 if round * state.weight < state.target {
                     continue;
                 }
                 state.target += heaviest;
-                while entries[state.entry as usize] != FREE {
-                    // This is `% size` without a division.
-                    state.entry += state.skip;
-                    state.entry = state.entry.min(state.entry.wrapping_sub(size));
-                }
-                entries[state.entry as usize] = state.server;
+                state.claim_entry(&mut entries);
                 remaining -= 1;
             }
         }
+
         Self { entries }
     }
 }

@@ -24,22 +24,31 @@ impl Ring {
     /// Builds a ring of `minimum` to `maximum` points for servers with these weights. A weight of 0 gets
     /// no point.
     pub(crate) fn new(weights: &[f64], minimum: u32, maximum: u32, hasher: Hasher) -> Self {
-        let total: f64 = weights.iter().sum();
-        let positive = weights.iter().copied().filter(|&weight| weight > 0.0);
-        let lightest = positive.fold(f64::INFINITY, f64::min) / total;
-        let scale = ((lightest * f64::from(minimum)).ceil() / lightest).min(f64::from(maximum));
-        let mut points: Vec<(u64, u32)> = Vec::with_capacity(scale as usize + 1);
-        let mut reached = 0.0;
+        let total_weight: f64 = weights.iter().sum();
+        let lightest_weight = weights
+            .iter()
+            .copied()
+            .filter(|&weight| weight > 0.0)
+            .fold(f64::INFINITY, f64::min);
+        let lightest_share = lightest_weight / total_weight;
+
+        // The size gives the lightest server a whole number of points, if `maximum` allows that.
+        let lightest_points = (lightest_share * f64::from(minimum)).ceil();
+        let size = (lightest_points / lightest_share).min(f64::from(maximum));
+
+        let mut points: Vec<(u64, u32)> = Vec::with_capacity(size as usize + 1);
+        let mut target_len = 0.0;
         for (server, weight) in (0..).zip(weights) {
-            reached += scale * (weight / total);
+            target_len += size * (weight / total_weight);
             for number in 0.. {
                 // Allow for rounding errors in sums that are mathematically whole numbers.
-                if points.len() as f64 >= reached - 1e-6 {
+                if points.len() as f64 >= target_len - 1e-6 {
                     break;
                 }
                 points.push((hasher.server(server, number), server));
             }
         }
+
         points.sort_unstable();
         let (points, servers) = points.into_iter().unzip();
         Self { points, servers }
@@ -72,7 +81,8 @@ impl HashTable for NearestRing {
         // Going clockwise from the hash, these are the points that have not been visited.
         let mut rest = (start..points.len()).chain(0..start);
         std::iter::from_fn(move || {
-            let (next, previous) = (rest.clone().next()?, rest.clone().next_back()?);
+            let next = rest.clone().next()?;
+            let previous = rest.clone().next_back()?;
             let index = if hash.wrapping_sub(points[previous]) <= points[next].wrapping_sub(hash) {
                 rest.next_back()?
             } else {

@@ -117,51 +117,59 @@ impl Schedule {
             bias,
         }
     }
+
+    /// Starts the schedule again after the weights or the servers have changed.
+    fn rebuild(&mut self) {
+        let weights = &mut self.weights;
+        weights.fill_with_median();
+        let by_position: Vec<f64> = (0..weights.members.len)
+            .map(|position| weights.at(position))
+            .collect();
+
+        if self.config.ties == TurnTies::Heap {
+            self.heap = GoHeap::new(&by_position, self.seed);
+        }
+
+        let starts_in_first_round = self.config.random_start.is_none();
+        let skip_limit = if starts_in_first_round {
+            weights.members.len
+        } else {
+            MAX_SKIPPED_SELECTIONS
+        };
+        let skipped_selections = self.seed.checked_rem(skip_limit).unwrap_or(0);
+        self.edf = Edf::new(&by_position, skipped_selections);
+    }
 }
 
 impl Policy for Schedule {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
+        let has_changed = self.weights.update(candidates);
+        if has_changed {
+            self.rebuild();
+        }
+
         let Self {
             weights,
             edf,
             heap,
             config,
-            seed,
             bias,
+            ..
         } = self;
-        let uses_heap = config.ties == TurnTies::Heap;
-        if weights.update(candidates) {
-            weights.fill_with_median();
-            let by_position: Vec<f64> = (0..weights.members.len)
-                .map(|position| weights.at(position))
-                .collect();
-            if uses_heap {
-                *heap = GoHeap::new(&by_position, *seed);
-            }
-            let skip_limit = if config.random_start.is_none() {
-                weights.members.len
-            } else {
-                MAX_SKIPPED_SELECTIONS
-            };
-            *edf = Edf::new(&by_position, seed.checked_rem(skip_limit).unwrap_or(0));
-        }
         let server = |position| weights.members.server(position);
         let weight = |position| {
             let weight = weights.at(position) * candidates.slow_start_factor(server(position));
             if *bias == 0.0 {
                 return weight;
             }
-            weight
-                / libm::pow(
-                    f64::from(candidates.state(server(position)).local_in_flight) + 1.0,
-                    *bias,
-                )
+            let in_flight = candidates.state(server(position)).local_in_flight;
+            weight / libm::pow(f64::from(in_flight) + 1.0, *bias)
         };
         let is_eligible = |position| candidates.is_eligible(server(position), config.capacity_gate);
-        let picked = if uses_heap {
-            heap.pick(weight, is_eligible)
-        } else {
-            edf.pick(weight, is_eligible)
+
+        let picked = match config.ties {
+            TurnTies::Heap => heap.pick(weight, is_eligible),
+            TurnTies::FirstIn => edf.pick(weight, is_eligible),
         };
         picked.map(|position| ServerId(server(position)))
     }
@@ -191,30 +199,34 @@ impl Edf {
             now: 0.0,
             entries: 1.0,
         };
+
+        // Replaying all selections would be slow, so jump to the time that they take.
         let time = f64::from(selections) / weights.iter().sum::<f64>();
         let mut remaining = selections;
         for (server, weight) in (0..).zip(weights) {
             // Count the turns strictly before `time`; rounding must not add one.
-            let turns = (time * weight).floor();
-            let turns = if turns / weight < time {
-                turns
-            } else {
-                (turns - 1.0).max(0.0)
-            };
+            let mut turns = (time * weight).floor();
+            let is_before_time = turns / weight < time;
+            if !is_before_time {
+                turns = (turns - 1.0).max(0.0);
+            }
             remaining = remaining.saturating_sub(turns as u32);
-            let last = turns / weight;
-            edf.now = edf.now.max(last);
+
+            let last_turn = turns / weight;
+            let deadline = (turns + 1.0) / weight;
+            edf.now = edf.now.max(last_turn);
             // Among equal deadlines, the server with the earliest previous turn comes first.
-            edf.order
-                .set(server, Some(((turns + 1.0) / weight, last - time)));
+            edf.order.set(server, Some((deadline, last_turn - time)));
         }
-        while remaining > 0
-            && edf
-                .pick(|server| weights[server as usize], |_| true)
-                .is_some()
-        {
-            remaining -= 1;
+
+        // Replay the few selections that were rounded off.
+        for _ in 0..remaining {
+            let picked = edf.pick(|server| weights[server as usize], |_| true);
+            if picked.is_none() {
+                break;
+            }
         }
+
         edf
     }
 

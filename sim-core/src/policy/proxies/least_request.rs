@@ -58,23 +58,27 @@ impl Parameters for LeastRequestConfig {
             bias,
             capacity_gate,
         } = *self;
-        let (count, ties) = if scans_all {
+
+        let (choices, ties) = if scans_all {
             (None, DrawTies::Random)
         } else {
             (Some(choices), DrawTies::First)
         };
-        let (replacement, signal) = (Some(true), LoadMetric::Own);
-        let unweighted = TwoChoicesConfig {
-            choices: count,
-            replacement,
-            signal,
+        let two_choices = TwoChoicesConfig {
+            choices,
+            replacement: Some(true),
+            signal: LoadMetric::Own,
             ties,
             capacity_gate,
-        }
-        .build(context, node, stream);
-        if !differ(context.weights.iter().copied()) && context.slow_start_ns.is_none() {
+        };
+        let unweighted = two_choices.build(context, node, stream);
+
+        let can_weights_differ =
+            differ(context.weights.iter().copied()) || context.slow_start_ns.is_some();
+        if !can_weights_differ {
             return unweighted;
         }
+
         let config = ScheduleConfig {
             capacity_gate,
             ..ScheduleConfig::default()
