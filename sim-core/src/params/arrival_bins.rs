@@ -48,12 +48,19 @@ pub(crate) struct ArrivalBins {
     pub(crate) has_closed_loop: bool,
     /// The start of the first fault that can meet requests in flight, or `Nanos::MAX`.
     first_fault_ns: Nanos,
-    /// The time span and the servers of each fault that stops or severely slows servers, by its start.
-    stalls: Vec<(Range<Nanos>, Vec<Range<u32>>)>,
+    /// The stalls, in the order of their starts.
+    stalls: Vec<Stall>,
     /// See [`Scenario::in_flight_ns`]. An older request is overdue.
     overdue_ns: Nanos,
     /// The measurement window.
     pub(crate) window: Range<Nanos>,
+}
+
+/// A fault that stops or severely slows servers.
+#[derive(Clone, Debug)]
+struct Stall {
+    time_ns: Range<Nanos>,
+    servers: Vec<Range<u32>>,
 }
 
 /// One of the [`ArrivalBins`].
@@ -109,45 +116,60 @@ impl ArrivalBins {
         }
         let window = scenario.window();
         let incident = scenario.incident();
+        let events = scenario.events();
+
         let mut part_edges = BTreeSet::from([window.end]);
         part_edges.extend(&period_starts_ns);
         let mut segment_starts = BTreeSet::from([0]);
-        let mut starts = BTreeSet::new();
-        let (mut step_edges_ns, mut timeline_edges_ns) = (Vec::new(), Vec::new());
+        let mut bin_starts = BTreeSet::new();
+        let mut step_edges_ns = Vec::new();
+        let mut timeline_edges_ns = Vec::new();
         if let Some(incident) = &incident {
             let ends_ns = incident.temporary_ns.iter().map(|time_ns| time_ns.end);
             part_edges.extend(ends_ns.filter(|end_ns| window.contains(end_ns)));
             segment_starts.insert(incident.afterward_ns.start);
             step_edges_ns = step_edges_of(incident);
             timeline_edges_ns = timeline_edges_of(incident);
-            starts.extend([incident.before_ns.start, incident.before_ns.end]);
+            bin_starts.extend([incident.before_ns.start, incident.before_ns.end]);
         }
         let part_edges_ns = Vec::from_iter(part_edges);
         segment_starts.extend(&part_edges_ns);
-        starts.extend(
-            segment_starts
-                .iter()
-                .chain(&step_edges_ns)
-                .chain(&timeline_edges_ns),
-        );
         let segment_starts_ns = Vec::from_iter(segment_starts);
 
-        let events = scenario.events();
-        starts.extend(events.iter().map(|event| event.at_ns.min(window.end)));
+        // A bin starts at every edge, so that each of the other time spans consists of whole bins.
+        bin_starts.extend(&segment_starts_ns);
+        bin_starts.extend(&step_edges_ns);
+        bin_starts.extend(&timeline_edges_ns);
+        bin_starts.extend(events.iter().map(|event| event.at_ns.min(window.end)));
+        let bins = bin_starts
+            .iter()
+            .map(|&start_ns| Bin {
+                segment: segment_starts_ns.partition_point(|&ns| ns <= start_ns) - 1,
+                timeline_edge: timeline_edges_ns.partition_point(|&ns| ns <= start_ns),
+                min_limit_ns: 0,
+            })
+            .collect();
+
         let first_fault = events
             .iter()
             .find(|event| !event.is_up() && event.at_ns > 0);
         let first_fault_ns = first_fault.map_or(Nanos::MAX, |event| event.at_ns);
-        let faults = events.into_iter().filter(|event| !event.is_end);
-        let stalls = faults.filter_map(|event| Some((event.stall_ns?, event.servers)));
-        let bin = |&start_ns: &Nanos| Bin {
-            segment: segment_starts_ns.partition_point(|&ns| ns <= start_ns) - 1,
-            timeline_edge: timeline_edges_ns.partition_point(|&ns| ns <= start_ns),
-            min_limit_ns: 0,
-        };
+
+        let mut stalls = Vec::new();
+        for event in events {
+            if !event.is_end
+                && let Some(time_ns) = event.stall_ns
+            {
+                stalls.push(Stall {
+                    time_ns,
+                    servers: event.servers,
+                });
+            }
+        }
+
         Some(Self {
-            bins: starts.iter().map(bin).collect(),
-            starts_ns: Vec::from_iter(starts),
+            bins,
+            starts_ns: Vec::from_iter(bin_starts),
             segment_starts_ns,
             step_edges_ns,
             timeline_edges_ns,
@@ -161,7 +183,7 @@ impl ArrivalBins {
                 .closed_loops()
                 .any(|closed_loop| closed_loop.is_some()),
             first_fault_ns,
-            stalls: stalls.collect(),
+            stalls,
             overdue_ns: scenario.in_flight_ns(),
             window,
         })
@@ -216,13 +238,17 @@ impl ArrivalBins {
     /// Returns the start of the first stall of `server`, or of any if that is unknown, that overlaps `time_ns`.
     #[inline]
     fn first_stall_ns(&self, time_ns: &Range<Nanos>, server: Option<ServerId>) -> Option<Nanos> {
-        let overlaps = |(stall_ns, servers): &&(Range<Nanos>, Vec<Range<u32>>)| {
-            time_ns.start < stall_ns.end
-                && server.is_none_or(|id| servers.iter().any(|ids| ids.contains(&id.0)))
-        };
-        let stalls = self.stalls.iter();
-        let mut started = stalls.take_while(|(stall_ns, _)| stall_ns.start <= time_ns.end);
-        started.find(overlaps).map(|(stall_ns, _)| stall_ns.start)
+        for stall in &self.stalls {
+            if stall.time_ns.start > time_ns.end {
+                break;
+            }
+            if time_ns.start < stall.time_ns.end
+                && server.is_none_or(|id| stall.servers.iter().any(|ids| ids.contains(&id.0)))
+            {
+                return Some(stall.time_ns.start);
+            }
+        }
+        None
     }
 }
 
@@ -231,14 +257,19 @@ pub(crate) fn spans(edges_ns: &[Nanos]) -> impl Iterator<Item = Range<Nanos>> {
     edges_ns.windows(2).map(|pair| pair[0]..pair[1])
 }
 
+/// Returns the edges of steps that grow with the time since the start of the incident.
 fn step_edges_of(incident: &Incident) -> Vec<Nanos> {
     let end_ns = incident.afterward_ns.end;
-    let next = |&at_ns: &Nanos| {
-        Some(at_ns + ((at_ns - incident.start_ns) / STEPS_PER_ELAPSED).max(MIN_STEP_NS))
-    };
-    let edges = std::iter::successors(Some(incident.start_ns), next);
-    let mut edges: BTreeSet<Nanos> = edges.take_while(|&at_ns| at_ns < end_ns).collect();
-    edges.extend(incident.changes_ns.iter().chain([&end_ns]));
+    let mut edges = BTreeSet::from([end_ns]);
+    edges.extend(&incident.changes_ns);
+
+    let mut at_ns = incident.start_ns;
+    while at_ns < end_ns {
+        edges.insert(at_ns);
+        let elapsed_ns = at_ns - incident.start_ns;
+        at_ns += (elapsed_ns / STEPS_PER_ELAPSED).max(MIN_STEP_NS);
+    }
+
     Vec::from_iter(edges)
 }
 

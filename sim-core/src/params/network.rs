@@ -71,7 +71,8 @@ impl RunParams {
     #[cold]
     #[inline(never)]
     fn transmit_datagram(&self, route: Route, number: u32, due_ns: Nanos) -> Option<u64> {
-        let (links, ticks) = (self.links(), &self.context.ticks);
+        let links = self.links();
+        let ticks = &self.context.ticks;
         // A datagram is read at the start of a quantum.
         let read_ns = ticks.round_up(due_ns);
         if !links.affects(route, read_ns) {

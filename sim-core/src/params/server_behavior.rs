@@ -26,6 +26,20 @@ pub(crate) struct CacheParams {
     pub(crate) initial: Option<InitialEntries>,
 }
 
+impl CacheParams {
+    fn new(scenario: &Scenario, group: &ServerGroup, config: &CacheConfig) -> Self {
+        let warm_cache = scenario.steady_cache(group).filter(|_| config.starts_warm);
+        Self {
+            limits: CacheLimits {
+                size: config.size,
+                ttl_ns: config.ttl_ns,
+            },
+            miss: config.miss_penalty.sampler(),
+            initial: warm_cache.map(InitialEntries::new),
+        }
+    }
+}
+
 /// The run parameters of a group's [`ServerBehavior`], to which this type dereferences.
 #[derive(Clone, Debug)]
 pub struct BehaviorParams {
@@ -61,58 +75,40 @@ impl BehaviorParams {
             return None;
         }
         let exponential = |mean_ns| ServiceDistribution::Exponential { mean_ns }.sampler();
-        let antagonist_share = behavior.antagonist.map_or(
-            0.0,
-            |Antagonist {
-                 normal_ns, slow_ns, ..
-             }| { slow_ns as f64 / (normal_ns as f64 + slow_ns as f64) },
-        );
-        let antagonist = behavior.antagonist.map(
-            |Antagonist {
-                 factor,
-                 normal_ns,
-                 slow_ns,
-             }| {
-                (
-                    [exponential(normal_ns as f64), exponential(slow_ns as f64)],
-                    slowed_speed(factor),
-                )
-            },
-        );
-        let pauses = behavior
-            .pauses
-            .as_ref()
-            .map(|Pauses { rate, length }| [exponential(SECOND as f64 / rate), length.sampler()]);
+
+        let mut antagonist = None;
+        let mut antagonist_share = 0.0;
+        if let Some(config) = behavior.antagonist {
+            let normal_ns = config.normal_ns as f64;
+            let slow_ns = config.slow_ns as f64;
+            let periods = [exponential(normal_ns), exponential(slow_ns)];
+            antagonist = Some((periods, slowed_speed(config.factor)));
+            antagonist_share = slow_ns / (normal_ns + slow_ns);
+        }
+
+        let pauses = behavior.pauses.as_ref().map(|pauses| {
+            let mean_gap_ns = SECOND as f64 / pauses.rate;
+            [exponential(mean_gap_ns), pauses.length.sampler()]
+        });
+
+        // Estimating the hit ratio of a cache is slow, and matters only if there are cores.
+        let bottleneck = if behavior.cores.is_some() {
+            scenario.server_capacity(group).bottleneck()
+        } else {
+            Bottleneck::Workers
+        };
+
         Some(Box::new(Self {
             config: behavior.clone(),
             cpu: group.cpu_params(&scenario.requests),
-            // Estimating the hit ratio of a cache is slow, and matters only if there are cores.
-            bottleneck: behavior.cores.map_or(Bottleneck::Workers, |_| {
-                scenario.server_capacity(group).bottleneck()
-            }),
+            bottleneck,
             antagonist,
             antagonist_share,
             pauses,
-            cache: behavior.cache.as_ref().map(
-                |CacheConfig {
-                     size,
-                     miss_penalty,
-                     ttl_ns,
-                     starts_warm,
-                 }| {
-                    CacheParams {
-                        limits: CacheLimits {
-                            size: *size,
-                            ttl_ns: *ttl_ns,
-                        },
-                        miss: miss_penalty.sampler(),
-                        initial: scenario
-                            .steady_cache(group)
-                            .filter(|_| *starts_warm)
-                            .map(InitialEntries::new),
-                    }
-                },
-            ),
+            cache: behavior
+                .cache
+                .as_ref()
+                .map(|config| CacheParams::new(scenario, group, config)),
         }))
     }
 

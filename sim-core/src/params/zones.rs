@@ -20,41 +20,48 @@ pub(crate) fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
 /// zone over time. Returns `None` without zones.
 pub(crate) fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zones> {
     let names = scenario.zone_names();
-    let numbers = |zones: Vec<&str>| -> Vec<u8> {
-        let number = |zone| {
-            names
-                .iter()
-                .position(|name| *name == zone)
-                .unwrap_or_default() as u8
-        };
-        zones.into_iter().map(number).collect()
-    };
     if names.is_empty() {
         return None;
     }
-    let node_zones = numbers(scenario.node_zones());
+
+    let node_zones = to_zone_numbers(&scenario.node_zones(), &names);
+    let server_zones = to_zone_numbers(&scenario.server_zones(), &names);
+
     let mut is_up: Vec<bool> = (0..scenario.nodes.count)
         .map(|node| !joins_later(changes, node))
         .collect();
-    let count = |is_up: &[bool]| {
-        let mut counts = vec![0; names.len()];
-        for (&zone, _) in node_zones.iter().zip(is_up).filter(|(_, is_up)| **is_up) {
-            counts[usize::from(zone)] += 1;
-        }
-        counts
-    };
-    let mut up = vec![(0, count(&is_up))];
+    let initial_counts = count_nodes_up(&node_zones, &is_up, names.len());
+    let mut nodes_up_history = vec![(0, initial_counts)];
     for planned in changes {
         let is_running = matches!(planned.change, NodeChange::Recover | NodeChange::Join);
         is_up[planned.first as usize..planned.end as usize].fill(is_running);
-        up.push((planned.quantum, count(&is_up)));
+        let counts = count_nodes_up(&node_zones, &is_up, names.len());
+        nodes_up_history.push((planned.quantum, counts));
     }
+
     Some(Zones {
-        server_zones: numbers(scenario.server_zones()).into(),
+        server_zones: server_zones.into(),
         node_zones: node_zones.into(),
-        nodes_up_history: up.into(),
+        nodes_up_history: nodes_up_history.into(),
         names: names.into_iter().map(str::to_owned).collect(),
     })
+}
+
+/// Returns the position of each of `zones` in `names`, or 0 for a zone that is not listed.
+fn to_zone_numbers(zones: &[&str], names: &[&str]) -> Vec<u8> {
+    zones
+        .iter()
+        .map(|zone| names.iter().position(|name| name == zone).unwrap_or(0) as u8)
+        .collect()
+}
+
+/// Counts the running load balancers in each zone. Both slices are indexed by node ID.
+fn count_nodes_up(node_zones: &[u8], is_up: &[bool], zone_count: usize) -> Vec<u32> {
+    let mut counts = vec![0; zone_count];
+    for (&zone, &is_up) in node_zones.iter().zip(is_up) {
+        counts[usize::from(zone)] += u32::from(is_up);
+    }
+    counts
 }
 
 /// Partitions the servers by zone or by priority. Returns `None` if load balancers treat all servers
