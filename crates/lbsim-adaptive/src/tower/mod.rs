@@ -215,7 +215,8 @@ where
             match change {
                 None => self.discover = None,
                 Some(Ok(Change::Insert(key, service))) => {
-                    if self.in_flight(&key).is_some() {
+                    let is_known = self.in_flight(&key).is_some();
+                    if is_known {
                         self.replacements.insert(key, service);
                     } else {
                         self.insert(key, service);
@@ -229,6 +230,8 @@ where
                 Some(Err(error)) => {
                     let error = self.last_error.insert(error.into());
                     tracing::warn!(%error, "service discovery failed; keeping the known services");
+
+                    // A discovery that only fails must not keep this loop running forever.
                     errors += 1;
                     if errors == MAX_DISCOVERY_ERRORS {
                         cx.waker().wake_by_ref();

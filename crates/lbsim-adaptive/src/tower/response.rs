@@ -138,6 +138,7 @@ where
         let this = self.project();
         let result = ready!(this.inner.poll(cx));
         let (mut attempt, classifier) = this.unclassified.take().expect("polled after completion");
+
         let (mut head, inner) = match result.map_err(Into::into) {
             Ok(response) => response.into_parts(),
             Err(error) => {
@@ -148,6 +149,7 @@ where
         };
         let key = attempt.key.clone();
         head.extensions.insert(Selected { key });
+
         let mut outcome = classifier.classify_head(&head);
         let mut streaming = Streaming {
             attempt,
@@ -159,6 +161,8 @@ where
             outcome = Some(streaming.classify_end(None));
         }
         streaming.attempt.update(outcome, Some(&head.headers));
+
+        // If the head has not decided the outcome, the body reports it when it ends.
         let body = ResponseBody {
             inner,
             streaming: outcome.is_none().then_some(streaming),
@@ -192,15 +196,18 @@ impl<B: Body, K: Ord + Clone, C: Classify> Body for ResponseBody<B, K, C> {
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let mut this = self.project();
         let polled = this.inner.as_mut().poll_frame(cx);
+        // Without `streaming`, the outcome has already been reported.
         let Some(streaming) = this.streaming else {
             return polled;
         };
+
         let waited_until = &mut streaming.attempt.waited_until;
         let Poll::Ready(frame) = polled else {
             *waited_until = None;
             return Poll::Pending;
         };
         waited_until.get_or_insert_with(Instant::now);
+
         let (has_ended, trailers) = match &frame {
             Some(Ok(frame)) if frame.is_data() => (this.inner.is_end_stream(), None),
             Some(Ok(frame)) => (true, frame.trailers_ref()),
@@ -214,6 +221,7 @@ impl<B: Body, K: Ord + Clone, C: Classify> Body for ResponseBody<B, K, C> {
             streaming.attempt.update(Some(outcome), trailers);
             *this.streaming = None;
         }
+
         Poll::Ready(frame)
     }
 
