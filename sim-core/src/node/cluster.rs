@@ -72,6 +72,7 @@ impl ClusterView {
                 first_contact: None,
             })
         });
+
         let mut cluster = Self {
             protocol,
             assignment: Assignment::new(params, node).map(Box::new),
@@ -106,8 +107,9 @@ impl ClusterView {
         protocol.due = protocol.membership.next_due(rules);
         // The member list is still empty, so the node would monitor all servers.
         protocol.next_reassignment = quantum + rules.probe_interval;
-        (protocol.is_leaving, protocol.is_new, protocol.first_contact) =
-            (false, generation > 0, None);
+        protocol.is_leaving = false;
+        protocol.is_new = generation > 0;
+        protocol.first_contact = None;
     }
 
     /// Stops the protocol without notifying the other nodes, as in a crash.
@@ -180,65 +182,52 @@ impl ClusterView {
         context: &mut PeerContext<'_>,
         action: impl FnOnce(&mut Membership, &mut MembershipContext<'_>),
     ) {
-        let PeerContext {
-            params,
-            statuses,
-            quantum,
-            outbox,
-            counters,
-        } = context;
-        let (Some(protocol), Some(rules)) = (&mut self.protocol, &params.membership) else {
+        let params = context.params;
+        let (Some(protocol), Some(rules)) = (self.protocol.as_deref_mut(), &params.membership)
+        else {
             return;
         };
-        let Protocol {
-            membership,
-            stream,
-            out,
-            due,
-            is_new,
-            first_contact,
-            ..
-        } = &mut **protocol;
-        action(
-            membership,
-            &mut MembershipContext {
-                rules,
-                quantum: *quantum,
-                stream,
-                out,
-            },
-        );
-        *due = membership.next_due(rules);
-        for (to, message) in out.messages.drain(..) {
+
+        let mut membership_context = MembershipContext {
+            rules,
+            quantum: context.quantum,
+            stream: &mut protocol.stream,
+            out: &mut protocol.out,
+        };
+        action(&mut protocol.membership, &mut membership_context);
+        protocol.due = protocol.membership.next_due(rules);
+
+        for (to, message) in protocol.out.messages.drain(..) {
             let transmission =
                 Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
-            counters.result.members.messages += transmission.packets;
-            counters.result.members.bytes += transmission.bytes;
-            outbox.send(
+            context.counters.result.members.messages += transmission.packets;
+            context.counters.result.members.bytes += transmission.bytes;
+            context.outbox.send(
                 params,
-                counters,
-                *quantum,
+                context.counters,
+                context.quantum,
                 to,
                 Payload::Membership(message),
                 transmission,
             );
         }
-        for event in out.events.drain(..) {
+
+        let result = &mut context.counters.result;
+        for event in protocol.out.events.drain(..) {
             match event {
-                MembershipEvent::Suspected(node) if statuses.is_up(node) => {
-                    counters.result.members.false_suspicions += 1;
+                MembershipEvent::Suspected(node) if context.statuses.is_up(node) => {
+                    result.members.false_suspicions += 1;
                 }
                 MembershipEvent::Suspected(node) => {
-                    counters
-                        .result
-                        .suspicions
-                        .push((node, *quantum * params.context.ticks.quantum_ns));
+                    let now_ns = context.quantum * params.context.ticks.quantum_ns;
+                    result.suspicions.push((node, now_ns));
                 }
                 MembershipEvent::Died(node) => {
-                    counters.result.members.false_deaths += u64::from(statuses.is_up(node));
+                    result.members.false_deaths += u64::from(context.statuses.is_up(node));
                 }
-                MembershipEvent::Joined(node) if std::mem::take(is_new) => {
-                    *first_contact = Some(node);
+                MembershipEvent::Joined(node) if protocol.is_new => {
+                    protocol.is_new = false;
+                    protocol.first_contact = Some(node);
                 }
                 MembershipEvent::Joined(_) => {}
             }

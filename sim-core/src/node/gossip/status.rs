@@ -94,10 +94,12 @@ impl StatusMonitor {
     pub(super) fn on_contact(&mut self, quantum: u64) {
         if quantum - self.last_contact >= self.timeout {
             for watch in self.watches.values_mut() {
-                (watch.since, watch.has_asked) = (quantum, false);
+                watch.since = quantum;
+                watch.has_asked = false;
             }
         }
-        (self.is_connected, self.last_contact) = (true, quantum);
+        self.is_connected = true;
+        self.last_contact = quantum;
     }
 
     /// Records a heartbeat that came from a server, directly or through another of its monitors.
@@ -133,6 +135,7 @@ impl StatusMonitor {
         let is_connected = std::mem::take(&mut self.is_connected);
         let timeout = self.timeout;
         let is_isolated = quantum - self.last_contact >= timeout;
+
         self.watches.retain(|server, watch| {
             let is_kept = servers.binary_search(server).is_ok();
             if !is_kept && watch.is_unheard {
@@ -140,6 +143,7 @@ impl StatusMonitor {
             }
             is_kept
         });
+
         let mut overdue = Vec::new();
         for &server in servers {
             let Some(entry) = self.table.get(server) else {
@@ -150,11 +154,15 @@ impl StatusMonitor {
             if watch.report.is_down || quantum - watch.since < timeout {
                 continue;
             }
+
             if !is_connected {
-                if is_isolated && !std::mem::replace(&mut watch.is_unheard, true) {
+                // The node itself may be cut off, so it avoids the server but reports nothing.
+                if is_isolated && !watch.is_unheard {
+                    watch.is_unheard = true;
                     self.changed.push(server);
                 }
             } else if watch.has_asked {
+                // No other monitor has replied with a newer report.
                 watch.report.is_down = true;
                 self.publish(server);
             } else {
@@ -162,6 +170,7 @@ impl StatusMonitor {
                 overdue.push(watch.report);
             }
         }
+
         overdue
     }
 

@@ -175,11 +175,13 @@ impl<E: Entry> Table<E> {
     pub(crate) fn reply(&self, config: &GossipConfig, message: &Exchange<E>) -> Reply<E> {
         let mut messages = Vec::new();
         let mut streamed_bytes = 0;
+
         match message {
-            Exchange::Sketch(peer, mode) => {
-                let Difference { newer, older, size } = self.compare(peer);
+            Exchange::Sketch(peer_table, mode) => {
+                let Difference { newer, older, size } = self.compare(peer_table);
                 let symbols = libm::ceil(size as f64 * SYMBOLS_PER_DIFFERENCE) as u64;
                 streamed_bytes = SYMBOL_BYTES * symbols.saturating_sub(1);
+
                 if *mode != GossipMode::Push {
                     messages.extend(split(config, &newer, E::BYTES).map(Exchange::Entries));
                 }
@@ -201,6 +203,7 @@ impl<E: Entry> Table<E> {
             }),
             Exchange::Entries(_) | Exchange::Full { .. } => {}
         }
+
         Reply {
             messages,
             streamed_bytes,
@@ -211,26 +214,26 @@ impl<E: Entry> Table<E> {
         let mut newer = Vec::new();
         let mut older = Vec::new();
         let mut size = 0;
+
         let local = &*self.0;
         let remote = &*peer.0;
-        let blocks = local.entries.chunks(BLOCK_SERVERS);
-        for (index, block) in blocks.enumerate() {
+        for (index, block) in local.entries.chunks(BLOCK_SERVERS).enumerate() {
             if local.checksums[index] == remote.checksums[index] {
                 continue;
             }
-            for (local, remote) in block.iter().zip(&remote.entries[index * BLOCK_SERVERS..]) {
-                match local
-                    .as_ref()
-                    .map(E::rank)
-                    .cmp(&remote.as_ref().map(E::rank))
-                {
+
+            for (ours, theirs) in block.iter().zip(&remote.entries[index * BLOCK_SERVERS..]) {
+                let our_rank = ours.as_ref().map(E::rank);
+                let their_rank = theirs.as_ref().map(E::rank);
+                match our_rank.cmp(&their_rank) {
                     Ordering::Equal => continue,
-                    Ordering::Greater => newer.extend(local),
-                    Ordering::Less => older.extend(remote.as_ref().map(E::server)),
+                    Ordering::Greater => newer.extend(ours),
+                    Ordering::Less => older.extend(theirs.as_ref().map(E::server)),
                 }
-                size += u64::from(local.is_some()) + u64::from(remote.is_some());
+                size += u64::from(ours.is_some()) + u64::from(theirs.is_some());
             }
         }
+
         Difference { newer, older, size }
     }
 }

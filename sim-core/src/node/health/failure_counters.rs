@@ -75,9 +75,11 @@ impl FailureCounters {
             *streaks = Streaks::default();
             return None;
         };
+
         let is_gateway_failure = kind != FailureKind::Failed;
         let gateway_limit = config.consecutive_gateway_failures;
         let mut is_at_limit = advance(&mut streaks.gateway, is_gateway_failure, gateway_limit);
+
         let is_listed = config.on.contains(kind);
         let mut oldest_ns = None;
         match config.window_ns {
@@ -89,7 +91,8 @@ impl FailureCounters {
             }
             _ => {}
         }
-        is_at_limit.then_some(at_ns).or(oldest_ns)
+
+        if is_at_limit { Some(at_ns) } else { oldest_ns }
     }
 
     /// Adds a failure to the window of a server. If the window holds as many failures as the limit,

@@ -64,7 +64,8 @@ impl UpdateBatcher {
         if self.due_ns.is_none_or(|due_ns| due_ns > now_ns) {
             return BTreeMap::new();
         }
-        (self.flushed_ns, self.due_ns) = (Some(now_ns), None);
+        self.flushed_ns = Some(now_ns);
+        self.due_ns = None;
         std::mem::take(&mut self.pending)
     }
 }

@@ -98,6 +98,12 @@ pub(crate) struct Membership {
     next_join: u64,
 }
 
+/// Moves `node` from one sorted list of members to another.
+fn move_member(node: u32, from: &mut Vec<u32>, to: &mut Vec<u32>) {
+    from.retain(|&other| other != node);
+    to.insert(to.partition_point(|&other| other < node), node);
+}
+
 impl Membership {
     /// Creates the stopped protocol of node `me`, in a cluster of at most `nodes` nodes.
     pub(crate) fn new(me: u32, nodes: u32) -> Self {
@@ -247,14 +253,20 @@ impl Membership {
         if !self.is_running {
             return u64::MAX;
         }
+
         // Probes and syncs must run even if they have nothing to do, because their intervals vary.
         let gossip = if self.broadcasts.is_empty() {
             u64::MAX
         } else {
             self.next_gossip
         };
-        let missing = self.missing(rules).next();
-        let reconnect = missing.map_or(u64::MAX, |_| self.next_reconnect);
+        let has_missing = self.missing(rules).next().is_some();
+        let reconnect = if has_missing {
+            self.next_reconnect
+        } else {
+            u64::MAX
+        };
+
         let times = [
             self.prober.next_due(),
             gossip,
@@ -272,18 +284,25 @@ impl Membership {
         if claim.node == self.me {
             return self.refute(claim, cx);
         }
-        let known = self.members[claim.node as usize].map(|member| member.claim.rank());
-        // An unknown node only matters if it is alive.
-        if known.map_or(claim.state == MemberState::Alive, |known| {
-            claim.rank() > known
-        }) {
+
+        let known_rank = self.members[claim.node as usize].map(|member| member.claim.rank());
+        let is_newer = match known_rank {
+            Some(rank) => claim.rank() > rank,
+            // An unknown node only matters if it is alive.
+            None => claim.state == MemberState::Alive,
+        };
+        if is_newer {
             return self.accept(claim, cx);
         }
-        let is_confirmed = |suspicion: &mut Suspicion| {
-            suspicion.node == claim.node && suspicion.confirm(claim.author, cx.rules)
-        };
-        if known == Some(claim.rank()) && self.suspicions.iter_mut().any(is_confirmed) {
-            self.broadcasts.add(claim);
+        if known_rank != Some(claim.rank()) {
+            return;
+        }
+
+        for suspicion in &mut self.suspicions {
+            if suspicion.node == claim.node && suspicion.confirm(claim.author, cx.rules) {
+                self.broadcasts.add(claim);
+                break;
+            }
         }
     }
 
@@ -300,29 +319,28 @@ impl Membership {
             claim,
             since: cx.quantum,
         });
-        if state.is_live() != was_live {
-            let (mut old, mut new) = (&mut self.gone, &mut self.others);
-            if was_live {
-                std::mem::swap(&mut old, &mut new);
-            }
-            old.retain(|&other| other != node);
-            new.insert(new.partition_point(|&other| other < node), node);
-        }
+
         if state.is_live() && !was_live {
+            move_member(node, &mut self.gone, &mut self.others);
             self.prober.admit(node, cx.stream);
             cx.out.events.push(MembershipEvent::Joined(node));
-        } else if was_live && state == MemberState::Dead {
-            cx.out.events.push(MembershipEvent::Died(node));
+        } else if was_live && !state.is_live() {
+            move_member(node, &mut self.others, &mut self.gone);
+            if state == MemberState::Dead {
+                cx.out.events.push(MembershipEvent::Died(node));
+            }
         }
+
         self.suspicions.retain(|suspicion| suspicion.node != node);
         if state == MemberState::Suspect {
             let members = self.others.len() as u32 + 1;
             self.suspicions
                 .push(Suspicion::new(node, author, members, cx.quantum, cx.rules));
-            cx.out
-                .events
-                .extend((author == self.me).then_some(MembershipEvent::Suspected(node)));
+            if author == self.me {
+                cx.out.events.push(MembershipEvent::Suspected(node));
+            }
         }
+
         self.broadcasts.add(claim);
     }
 
@@ -376,6 +394,7 @@ impl Membership {
         if !due || self.broadcasts.is_empty() {
             return;
         }
+
         let died_recently = |&node: &u32| {
             self.members[node as usize].is_some_and(|member| {
                 member.claim.state == MemberState::Dead
@@ -384,6 +403,7 @@ impl Membership {
         };
         let dead = self.gone.iter().copied().filter(died_recently);
         let receivers = self.others.iter().copied().chain(dead).collect();
+
         for receiver in sample(receivers, GOSSIP_NODES, cx.stream) {
             if !self.broadcasts.is_empty() {
                 self.send(receiver, MessageKind::Gossip, cx);
@@ -444,21 +464,23 @@ impl Membership {
     fn send(&mut self, to: u32, kind: MessageKind, cx: &mut MembershipContext<'_>) {
         let mut claims = Vec::new();
         if kind.has_full_list() {
-            let members = (0..)
-                .zip(&self.members)
-                .filter(|&(node, _)| node != self.me);
-            claims
-                .extend(members.filter_map(|(node, m)| Some(self.claim(node, (*m)?.claim.state))));
+            for (node, member) in (0..).zip(&self.members) {
+                if node != self.me
+                    && let Some(member) = member
+                {
+                    claims.push(self.claim(node, member.claim.state));
+                }
+            }
         } else {
             // An accusation against the receiver comes first, so that the receiver can refute it.
-            let state = self.state_of(to);
-            let accused =
-                state.filter(|state| matches!(state, MemberState::Suspect | MemberState::Dead));
-            claims.extend(accused.map(|state| self.claim(to, state)));
+            if let Some(state @ (MemberState::Suspect | MemberState::Dead)) = self.state_of(to) {
+                claims.push(self.claim(to, state));
+            }
             let limit = MembershipTiming::retransmits(self.others.len() as u64 + 1);
             self.broadcasts
                 .take(MAX_UPDATES_PER_MESSAGE, limit, &mut claims);
         }
+
         // A stopped node sends messages only to announce its departure.
         let leaving = !self.is_running;
         let message = MembershipMessage {

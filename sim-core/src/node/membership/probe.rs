@@ -98,56 +98,57 @@ impl Membership {
     /// Runs the probe timers that are due.
     pub(super) fn probe(&mut self, cx: &mut MembershipContext<'_>) {
         let MembershipContext { rules, quantum, .. } = *cx;
+
         while let Some(relay) = self.prober.take_relay(|relay| relay.expires <= quantum) {
             if rules.config.lifeguard {
-                self.send(
-                    relay.requester,
-                    MessageKind::Nack {
-                        sequence: relay.requester_sequence,
-                    },
-                    cx,
-                );
+                let sequence = relay.requester_sequence;
+                self.send(relay.requester, MessageKind::Nack { sequence }, cx);
             }
         }
+
         if self.prober.next_probe > quantum {
-            if let Some(probe) = self.prober.probe.filter(|probe| probe.ask_at <= quantum) {
+            if let Some(probe) = self.prober.probe
+                && probe.ask_at <= quantum
+            {
                 self.ask_helpers(probe, cx);
             }
             return;
         }
-        if let Some(Probe {
-            target,
-            helpers,
-            nacks,
-            ..
-        }) = self.prober.probe.take()
-        {
-            self.raise_health_score(
-                if helpers > 0 {
-                    helpers.saturating_sub(nacks)
-                } else {
-                    1
-                },
-                rules,
-            );
-            self.accuse(target, cx);
+
+        // The interval is over, so a probe that is still open has failed.
+        if let Some(failed) = self.prober.probe.take() {
+            let silent_helpers = failed.helpers.saturating_sub(failed.nacks);
+            let penalty = if failed.helpers > 0 {
+                silent_helpers
+            } else {
+                1
+            };
+            self.raise_health_score(penalty, rules);
+            self.accuse(failed.target, cx);
         }
+
         let interval = rules.probe_interval * u64::from(1 + self.health_score);
-        if !advance_timer(&mut self.prober.next_probe, quantum, interval) {
+        let has_fired = advance_timer(&mut self.prober.next_probe, quantum, interval);
+        if has_fired {
+            self.start_probe(cx);
+        }
+    }
+
+    /// Pings the next target, if there is one.
+    fn start_probe(&mut self, cx: &mut MembershipContext<'_>) {
+        let Some(target) = self.next_target(cx) else {
             return;
-        }
-        if let Some(target) = self.next_target(cx) {
-            let sequence = self.prober.next_sequence();
-            let ask_at = quantum + rules.probe_timeout;
-            self.prober.probe = Some(Probe {
-                target,
-                sequence,
-                ask_at,
-                helpers: 0,
-                nacks: 0,
-            });
-            self.send(target, MessageKind::Ping { sequence }, cx);
-        }
+        };
+
+        let sequence = self.prober.next_sequence();
+        self.prober.probe = Some(Probe {
+            target,
+            sequence,
+            ask_at: cx.quantum + cx.rules.probe_timeout,
+            helpers: 0,
+            nacks: 0,
+        });
+        self.send(target, MessageKind::Ping { sequence }, cx);
     }
 
     fn next_target(&mut self, cx: &mut MembershipContext<'_>) -> Option<u32> {

@@ -67,14 +67,17 @@ impl HedgeDelay {
         if self.count >= MIN_SAMPLES && at_ns >= self.refreshed_ns.saturating_add(REFRESH_NS) {
             self.current_ns =
                 Some(std::mem::take(&mut self.latencies).quantile_ns(percent / 100.0));
-            (self.count, self.refreshed_ns) = (0, at_ns);
+            self.count = 0;
+            self.refreshed_ns = at_ns;
         }
     }
 
     /// Discards the latencies and the percentile, but keeps the time of the last computation.
     pub(crate) fn reset(&mut self) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
-            (self.latencies, self.count, self.current_ns) = (CoarseHistogram::default(), 0, None);
+            self.latencies = CoarseHistogram::default();
+            self.count = 0;
+            self.current_ns = None;
         }
     }
 }
