@@ -54,19 +54,37 @@ impl LatencySamples {
     /// Returns the median of the samples nearest to `load`. Of two equally near loads, the lower
     /// one comes first.
     fn median_ns(&self, load: u32) -> f32 {
-        let split = self.by_load.len().min(load as usize + 1);
-        let (up_to, above) = self.by_load.split_at(split);
-        let mut up_to = up_to.iter().rev();
-        let exact = up_to.next();
-        let pairs = (0..split.max(above.len())).map(|step| [up_to.next(), above.get(step)]);
-        let samples = exact.into_iter().chain(pairs.flatten().flatten()).flatten();
-        let (mut nearest, mut count) = ([0.0; SAMPLES], 0);
-        for (slot, &latency_ns) in nearest.iter_mut().zip(samples) {
-            *slot = latency_ns;
-            count += 1;
+        let Some(highest_load) = self.by_load.len().checked_sub(1) else {
+            return 0.0;
+        };
+        let center = highest_load.min(load as usize);
+
+        let mut nearest = [0.0; SAMPLES];
+        let mut count = 0;
+        for distance in 0..=highest_load {
+            if distance <= center {
+                count += self.copy_samples(center - distance, &mut nearest[count..]);
+            }
+            if distance > 0 && center + distance <= highest_load {
+                count += self.copy_samples(center + distance, &mut nearest[count..]);
+            }
+            if count == SAMPLES {
+                break;
+            }
         }
+
         nearest[..count].sort_unstable_by(f32::total_cmp);
         nearest[count / 2]
+    }
+
+    /// Copies as many of the newest samples of `load` as fit into `out`, and returns their number.
+    #[inline]
+    fn copy_samples(&self, load: usize, out: &mut [f32]) -> usize {
+        let samples = &self.by_load[load];
+        for (slot, &latency_ns) in out.iter_mut().zip(samples) {
+            *slot = latency_ns;
+        }
+        samples.len().min(out.len())
     }
 }
 
