@@ -39,14 +39,17 @@ impl Server<'_> {
 
     /// Starts time slices while a core is free and the quota lasts.
     pub(crate) fn start_slices(&mut self, events: &mut Events) {
-        let (Some(cpu), now_ns) = (self.cpu(), events.now_ns) else {
+        let Some(cpu) = self.cpu() else {
             return;
         };
+        let now_ns = events.now_ns;
+
         let quota_ns = cpu.quota_ns.unwrap_or(Nanos::MAX);
         while self.cores.past_periods < now_ns / QUOTA_PERIOD_NS {
             self.cores.past_periods += 1;
             self.cores.charged_ns = self.cores.charged_ns.saturating_sub(quota_ns);
         }
+
         while self.cores.running.len() < cpu.cores.ceil() as usize
             && let Some(&(admission, since_ns)) = self.cores.queue.front()
         {
@@ -54,6 +57,7 @@ impl Server<'_> {
                 let next_period_ns = (self.cores.past_periods + 1) * QUOTA_PERIOD_NS;
                 return events.add(next_period_ns, Event::NewQuota { server: self.id.0 });
             }
+
             self.cores.queue.pop_front();
             self.cores.running.push((admission, now_ns));
             let attempt = self.in_service(admission);
