@@ -172,6 +172,7 @@ impl<Id: Copy + PartialEq> Cpu<Id> {
         if self.waiting.is_empty() || self.running.len() as f64 >= self.params.cores {
             return None;
         }
+
         if let Some(quota_ns) = self.params.quota_ns {
             let period = at_ns / QUOTA_PERIOD_NS;
             let new_quota_ns = (period - self.period).saturating_mul(quota_ns);
@@ -183,6 +184,7 @@ impl<Id: Copy + PartialEq> Cpu<Id> {
                 return (!was_throttled).then_some(CpuAction::Throttle(end_ns));
             }
         }
+
         let mut task = self.dequeue(0)?;
         let slice_ns = self.next_slice_ns(&task);
         task.cpu_ns -= slice_ns;
@@ -234,7 +236,8 @@ impl<Id: Copy + PartialEq> Cpu<Id> {
         self.count_busy_time(at_ns);
         self.running.clear();
         self.waiting.clear();
-        (self.queued_ns, self.used_quota_ns) = (0, 0);
+        self.queued_ns = 0;
+        self.used_quota_ns = 0;
     }
 
     /// Iterates over the requests that wait for a core.

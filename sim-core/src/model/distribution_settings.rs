@@ -69,29 +69,30 @@ settings! {
 /// `median` and `sd`.
 pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut KeyVisitor<'_, '_, '_>) {
     if let KeyVisitor::Read(reader, section) = keys
-        && ["median", "sd"]
-            .into_iter()
-            .any(|key| section.get(reader, key).is_some())
+        && (section.get(reader, "median").is_some() || section.get(reader, "sd").is_some())
     {
-        let conflicting = ["mean", "cv"].map(|key| section.get(reader, key));
-        for extra in conflicting.iter().flatten() {
-            reader
-                .reject(
-                    extra,
-                    "conflicts with the other parameters of the distribution",
-                )
-                .allowed = Some("either `mean` and `cv`, or `median` and `sd`".into());
+        let conflicting = [section.get(reader, "mean"), section.get(reader, "cv")];
+        for item in conflicting.iter().flatten() {
+            let problem = "conflicts with the other parameters of the distribution";
+            let error = reader.reject(item, problem);
+            error.allowed = Some("either `mean` and `cv`, or `median` and `sd`".into());
         }
-        let stated =
-            ["median", "sd"].map(|key| section.require(reader, key, "\"5ms\"", positive_ns));
-        if let [Some(median_ns), Some(sd_ns)] = stated {
+
+        let example = "\"5ms\"";
+        let median_ns = section.require(reader, "median", example, positive_ns);
+        let sd_ns = section.require(reader, "sd", example, positive_ns);
+        if let (Some(median_ns), Some(sd_ns)) = (median_ns, sd_ns) {
             *moments = from_median(median_ns, sd_ns);
         }
         return;
     }
+
     moments.keys(keys);
+
     if let KeyVisitor::List(..) = keys {
-        let (median_ns, sd_ns) = (&mut 0.0, &mut 0.0);
+        // `Moments` has no fields for these two keys, so they are listed with placeholders.
+        let median_ns = &mut 0.0;
+        let sd_ns = &mut 0.0;
         rows! { keys;
             /// Median service time. Use `median` and `sd` as an alternative to `mean` and `cv`.
             "median" => median_ns = 0.0, POSITIVE_TIME, "unset";
@@ -210,14 +211,14 @@ pub(crate) struct Quantiles;
 impl ValueType<Vec<(f64, f64)>> for Quantiles {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<(f64, f64)>> {
         let file = text(reader, item)?;
-        let read = reader
-            .read_file
-            .ok_or_else(|| "files cannot be read here".to_owned());
         let csv = if file.contains('\n') {
             Ok(file)
+        } else if let Some(read_file) = reader.read_file {
+            read_file(&file)
         } else {
-            read.and_then(|read| read(&file))
+            Err("files cannot be read here".to_owned())
         };
+
         match csv.and_then(|csv| parse_quantiles(&csv)) {
             Ok(quantiles) => Some(quantiles),
             Err(problem) => {
@@ -239,30 +240,42 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
     }
 
     fn check(&self, quantiles: &mut Vec<(f64, f64)>, checker: &mut Checker) {
-        let ends = |q: Option<&(f64, f64)>, p: f64| q.is_some_and(|q| (q.0 - p).abs() < 1e-12);
-        let spans_0_to_1 = ends(quantiles.first(), 0.0) && ends(quantiles.last(), 1.0);
+        /// The rounding error that the first and the last probability may have.
+        const TOLERANCE: f64 = 1e-12;
+
+        let has_probability = |row: Option<&(f64, f64)>, expected: f64| {
+            row.is_some_and(|(probability, _)| (probability - expected).abs() < TOLERANCE)
+        };
+        let spans_0_to_1 =
+            has_probability(quantiles.first(), 0.0) && has_probability(quantiles.last(), 1.0);
         checker.check(
             spans_0_to_1,
             "",
             &[],
             ErrorMessage::new("the probabilities must run from 0 to 1"),
         );
+
         // HdrHistogram rounds its probabilities, so several rows can have the same probability.
-        let falling = quantiles
-            .windows(2)
-            .position(|q| !(q[0].0 <= q[1].0 && q[0].1 <= q[1].1));
+        let falling = quantiles.windows(2).position(|pair| {
+            let (probability, time_ns) = pair[0];
+            let (next_probability, next_time_ns) = pair[1];
+            !(probability <= next_probability && time_ns <= next_time_ns)
+        });
+        // Rows count from 1, and the second row of the pair is at fault.
+        let row = falling.unwrap_or_default() + 2;
         let message = ErrorMessage::new(format!(
-            "probabilities and values must not decrease, but they do in row {}",
-            falling.unwrap_or_default() + 2
+            "probabilities and values must not decrease, but they do in row {row}"
         ));
         checker.check(falling.is_none(), "", &[], message);
+
         let possible = |ns: f64| (0.0..=MAX_DURATION_NS as f64).contains(&ns);
         let mean_ns = ServiceDistribution::Empirical {
             quantiles: quantiles.clone(),
         }
         .mean_ns();
-        let is_valid =
-            quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
+        let is_valid = quantiles.iter().all(|&(_, time_ns)| possible(time_ns))
+            && possible(mean_ns)
+            && mean_ns > 0.0;
         let message = ErrorMessage::new("the service times must not be negative or all 0");
         checker.check(is_valid, "", &[], message);
     }
@@ -280,31 +293,51 @@ fn parse_quantiles(text: &str) -> Result<Vec<(f64, f64)>, String> {
         .flexible(true)
         .trim(csv::Trim::All)
         .from_reader(text.as_bytes());
-    let rows: Result<Vec<_>, _> = reader.records().collect();
-    let mut rows = rows.map_err(|error| error.to_string())?;
-    rows.retain(|row| row.iter().any(|cell| !cell.is_empty()));
-    let (header, rows) = rows.split_first().ok_or("the file is empty")?;
-    let probability = header.iter().position(|column| column == "probability");
-    let value = header.iter().enumerate().find_map(|(index, column)| {
-        let unit = VALUE_UNITS
-            .iter()
-            .find(|(suffix, _)| column.ends_with(suffix))?;
-        Some((index, unit.1))
-    });
-    let (Some(probability), Some((value, unit_ns))) = (probability, value) else {
-        return Err("a required column is missing from the header".into());
-    };
-    let parse = |row: &csv::StringRecord| {
+    let mut records = Vec::new();
+    for record in reader.records() {
+        let record = record.map_err(|error| error.to_string())?;
+        if record.iter().any(|cell| !cell.is_empty()) {
+            records.push(record);
+        }
+    }
+    let (header, rows) = records.split_first().ok_or("the file is empty")?;
+
+    let missing_column = "a required column is missing from the header";
+    let probability_column = header
+        .iter()
+        .position(|name| name == "probability")
+        .ok_or(missing_column)?;
+    let (value_column, unit_ns) = find_value_column(header).ok_or(missing_column)?;
+
+    let mut quantiles = Vec::new();
+    for row in rows {
         let error = |problem| format!("line {} {problem}", line_number(text, row));
         if row.len() != header.len() {
             return Err(error("must have as many columns as the header"));
         }
-        match [probability, value].map(|index| row[index].parse::<f64>()) {
-            [Ok(p), Ok(v)] if p.is_finite() && v.is_finite() => Ok((p, v * unit_ns)),
-            _ => Err(error("must contain two numbers")),
+
+        let probability = row[probability_column].parse::<f64>();
+        let value = row[value_column].parse::<f64>();
+        match (probability, value) {
+            (Ok(probability), Ok(value)) if probability.is_finite() && value.is_finite() => {
+                quantiles.push((probability, value * unit_ns));
+            }
+            _ => return Err(error("must contain two numbers")),
         }
-    };
-    rows.iter().map(parse).collect()
+    }
+    Ok(quantiles)
+}
+
+/// Returns the index of the first column whose name ends in a unit, and that unit in nanoseconds.
+fn find_value_column(header: &csv::StringRecord) -> Option<(usize, f64)> {
+    for (index, name) in header.iter().enumerate() {
+        for (suffix, unit_ns) in VALUE_UNITS {
+            if name.ends_with(suffix) {
+                return Some((index, unit_ns));
+            }
+        }
+    }
+    None
 }
 
 /// Returns the line of `text` on which `row` starts, counted from 1.

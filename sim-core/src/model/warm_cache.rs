@@ -51,18 +51,33 @@ impl InitialEntries {
     /// It assumes that the key has not been requested since time 0. `seed` identifies the run and
     /// the server.
     pub(crate) fn expiry_ns(&self, key: u64, seed: u64, at_ns: Nanos) -> Option<Nanos> {
-        let (cache, bits) = (&self.cache, mix(seed ^ mix(key)));
-        let (share, draw) = (cache.popularity.share_of_key(key), unit_interval(bits));
+        let cache = &self.cache;
+        let share = cache.popularity.share_of_key(key);
+        let bits = mix(seed ^ mix(key));
+        let draw = unit_interval(bits);
+
         // The key survives if its last request before time 0 is still within the residence time.
-        let elapsed = seconds(at_ns) * cache.per_s.max(0.0);
-        let survives = |residence: f64| draw < -libm::expm1(-share * (residence - elapsed));
+        if let Some(residence) = self.residence {
+            let elapsed_requests = seconds(at_ns) * cache.per_s.max(0.0);
+            let survives = draw < -libm::expm1(-share * (residence - elapsed_requests));
+            if !survives {
+                return None;
+            }
+        }
+
         // After each expiry, the key is absent until its next request.
-        let was_fresh = |ttl: f64| draw < share * ttl / (1.0 + share * ttl);
-        let remaining_ns = |ttl_ns: Nanos| (unit_interval(mix(bits)) * ttl_ns as f64) as Nanos;
-        let expiry_ns = cache.ttl_ns.map_or(Nanos::MAX, remaining_ns);
-        let is_cached = self.residence.is_none_or(survives)
-            && cache.ttl_requests().is_none_or(was_fresh)
-            && at_ns < expiry_ns;
-        is_cached.then_some(expiry_ns)
+        if let Some(ttl_requests) = cache.ttl_requests() {
+            let hits_per_miss = share * ttl_requests;
+            let was_fresh = draw < hits_per_miss / (1.0 + hits_per_miss);
+            if !was_fresh {
+                return None;
+            }
+        }
+
+        let expiry_ns = match cache.ttl_ns {
+            Some(ttl_ns) => (unit_interval(mix(bits)) * ttl_ns as f64) as Nanos,
+            None => Nanos::MAX,
+        };
+        (at_ns < expiry_ns).then_some(expiry_ns)
     }
 }
