@@ -20,8 +20,12 @@ pub(crate) fn intern(name: &str) -> &'static str {
 /// Formats an integer with commas between the thousands: `4,200`.
 pub fn group_digits(integer: u64) -> String {
     let digits = integer.to_string();
-    let groups = digits.as_bytes().rchunks(3).rev();
-    let groups: Vec<_> = groups.map(String::from_utf8_lossy).collect();
+    let groups: Vec<_> = digits
+        .as_bytes()
+        .rchunks(3)
+        .rev()
+        .map(String::from_utf8_lossy)
+        .collect();
     groups.join(",")
 }
 

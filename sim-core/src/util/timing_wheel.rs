@@ -338,6 +338,7 @@ impl<T: Copy + Default> TimingWheel<T> {
         if matches!(self.occupied_words[..], [0]) {
             return None;
         }
+
         let words = self.occupied.len();
         // Scan the following words 64 at a time, wrapping around to include the first word again.
         let mut word = first + 1;
@@ -349,8 +350,10 @@ impl<T: Copy + Default> TimingWheel<T> {
                 word += (64 - at % 64).min(words - at);
                 continue;
             }
-            let at = at + occupied_words.trailing_zeros() as usize;
-            let slot = (at * 64) as u64 + u64::from(self.occupied[at].trailing_zeros());
+
+            let found_word = at + occupied_words.trailing_zeros() as usize;
+            let found_bit = self.occupied[found_word].trailing_zeros();
+            let slot = (found_word * 64) as u64 + u64::from(found_bit);
             return Some(from + (slot.wrapping_sub(from) & self.mask));
         }
         None

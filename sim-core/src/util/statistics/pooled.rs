@@ -43,6 +43,17 @@ pub(crate) struct PooledQuantile {
     only_group: Vec<f64>,
 }
 
+/// Returns the number of durations in `histogram` up to and including each of `buckets`.
+fn cumulative_counts(histogram: &LatencyHistogram, buckets: &[RangeInclusive<Nanos>]) -> Vec<u64> {
+    let mut counts = Vec::with_capacity(buckets.len());
+    let mut sum = 0;
+    for bucket in buckets {
+        sum += histogram.count_in(bucket);
+        counts.push(sum);
+    }
+    counts
+}
+
 impl PooledRuns {
     /// Merges the histograms that are not empty. Returns `None` if there is none.
     pub(crate) fn new<'h>(runs: impl IntoIterator<Item = &'h PackedHistogram>) -> Option<Self> {
@@ -60,21 +71,18 @@ impl PooledRuns {
         while let Some(last) = buckets.last()
             && *last.end() < max_ns
         {
-            buckets.push(merged[0].bucket(last.end() + 1));
+            let next = merged[0].bucket(last.end() + 1);
+            buckets.push(next);
         }
 
-        let mut total = vec![0; buckets.len()];
-        let mut groups = Vec::new();
-        for histogram in &merged {
-            let mut cumulative_counts = Vec::with_capacity(buckets.len());
-            let mut sum = 0;
-            for (bucket, total) in buckets.iter().zip(&mut total) {
-                sum += histogram.count_in(bucket);
-                cumulative_counts.push(sum);
-                *total += sum;
-            }
-            groups.push(cumulative_counts);
-        }
+        let mut groups: Vec<Vec<u64>> = merged
+            .iter()
+            .map(|histogram| cumulative_counts(histogram, &buckets))
+            .collect();
+        let total = (0..buckets.len())
+            .map(|bucket| groups.iter().map(|counts| counts[bucket]).sum())
+            .collect();
+        // A single run has no spread from which to estimate an error.
         if groups.len() == 1 {
             groups.clear();
         }
@@ -91,21 +99,29 @@ impl PooledRuns {
     /// upper end of a bucket, and at most the longest duration.
     pub(crate) fn quantile(&self, q: f64) -> PooledQuantile {
         let (bucket, center_ms) = self.locate(q, |i| self.total[i]);
-        let groups = self.groups.iter();
-        let without = |group: &Vec<u64>| self.locate(q, |i| self.total[i] - group[i]).1 - center_ms;
-        let only = |group: &Vec<u64>| self.locate(q, |i| group[i]).1 - center_ms;
+
+        let mut without_group = Vec::new();
+        let mut only_group = Vec::new();
+        for group in &self.groups {
+            let (_, without_ms) = self.locate(q, |i| self.total[i] - group[i]);
+            let (_, only_ms) = self.locate(q, |i| group[i]);
+            without_group.push(without_ms - center_ms);
+            only_group.push(only_ms - center_ms);
+        }
+
         PooledQuantile {
             value: self.max_ns.min(*bucket.end()) as f64 / MILLISECOND as f64,
             bucket_width: bucket_width_ns(bucket) / MILLISECOND as f64,
-            without_group: groups.clone().map(without).collect(),
-            only_group: groups.map(only).collect(),
+            without_group,
+            only_group,
         }
     }
 
     /// Returns the bucket of the `q` quantile of a cumulative table, and the quantile in
     /// milliseconds. It is interpolated, because leaving out a run may move it less than a bucket.
     fn locate(&self, q: f64, count_up_to: impl Fn(usize) -> u64) -> (&RangeInclusive<Nanos>, f64) {
-        let (mut low, mut high) = (0, self.total.len() - 1);
+        let mut low = 0;
+        let mut high = self.total.len() - 1;
         let rank = q * count_up_to(high) as f64;
         while low < high {
             let middle = low.midpoint(high);
@@ -115,7 +131,8 @@ impl PooledRuns {
                 high = middle;
             }
         }
-        let below = low.checked_sub(1).map_or(0, &count_up_to);
+
+        let below = if low == 0 { 0 } else { count_up_to(low - 1) };
         let share_above = (count_up_to(low) as f64 - rank) / (count_up_to(low) - below) as f64;
         let bucket = &self.buckets[low];
         let ns = *bucket.end() as f64 - share_above * bucket_width_ns(bucket);
