@@ -118,6 +118,7 @@ fn list_variants(value: &mut dyn SettingsEnum, key: KeyDoc, keys: &mut Vec<KeyDo
     let words = single_words(value);
     let mut tables = value.words().to_vec();
     tables.retain(|word| !word.is_empty() && !words.contains(word));
+
     let (words_text, tables_text) = (words.join(", "), tables.join(", "));
     let range = match (&words[..], &tables[..]) {
         (_, []) => words_text,
@@ -130,6 +131,7 @@ fn list_variants(value: &mut dyn SettingsEnum, key: KeyDoc, keys: &mut Vec<KeyDo
     } else {
         Shape::Choice(value.words())
     };
+
     keys.push(KeyDoc {
         range: range.leak(),
         shape,
@@ -168,23 +170,24 @@ impl KeyVisitor<'_, '_, '_> {
         match self {
             Self::Read(reader, section) => {
                 // The variant without a name has no key.
-                let (words, unnamed): (Vec<_>, Vec<_>) = value
-                    .words()
-                    .iter()
-                    .copied()
-                    .partition(|word| !word.is_empty());
+                let mut words = value.words().to_vec();
+                let has_unnamed_variant = words.contains(&"");
+                words.retain(|word| !word.is_empty());
+
                 let mut chosen = words.clone();
                 chosen.retain(|word| section.get(reader, word).is_some());
-                if chosen.is_empty() {
-                    chosen = unnamed;
-                }
+
                 let allowed = format!("exactly one of {}", words.join(", "));
                 match chosen[..] {
-                    [""] => value.choose(""),
+                    [] if has_unnamed_variant => value.choose(""),
                     [word] => {
                         value.choose(word);
-                        let is_word = KeyVisitor::serialize(|keys| value.chosen(keys)).is_empty();
-                        if let (true, Some(item)) = (is_word, section.get(reader, word)) {
+                        let has_no_settings =
+                            KeyVisitor::serialize(|keys| value.chosen(keys)).is_empty();
+                        if let Some(item) = section.get(reader, word)
+                            && has_no_settings
+                        {
+                            // Closing the table unread reports every key in it as unknown.
                             Section::open(reader, &item).close(reader);
                         }
                         value.chosen(self);

@@ -6,6 +6,8 @@ use crate::util::format::unique;
 const MAX_SUGGESTIONS: usize = 3;
 /// Minimum length in bytes for a word to match as a substring of a known word.
 const MIN_SUBSTRING_BYTES: usize = 4;
+/// A longer word is cut to this many characters, which bounds the cost of its edit distances.
+const MAX_COMPARED_CHARS: usize = 64;
 
 /// Returns the entry of `names` that `word` most likely means.
 ///
@@ -15,27 +17,31 @@ const MIN_SUBSTRING_BYTES: usize = 4;
 pub fn nearest<'k>(word: &str, names: &[&'k str]) -> Option<&'k str> {
     let word: String = word
         .chars()
-        .take(64)
+        .take(MAX_COMPARED_CHARS)
         .collect::<String>()
         .to_lowercase()
         .replace('-', "_");
-    let near = names
+
+    let closest = names
         .iter()
         .map(|candidate| (strsim::osa_distance(&word, candidate), *candidate))
         .filter(|(distance, candidate)| {
             let longer = word.chars().count().max(candidate.chars().count());
             *distance <= (longer / 3).max(1)
         })
-        .min_by_key(|(distance, _)| *distance)
-        .map(|(_, candidate)| candidate);
-    let contains_word = |name: &&&str| word.len() >= MIN_SUBSTRING_BYTES && name.contains(&word);
-    near.or_else(|| {
-        names
-            .iter()
-            .filter(contains_word)
-            .min_by_key(|name| name.len())
-            .copied()
-    })
+        .min_by_key(|(distance, _)| *distance);
+    if let Some((_, name)) = closest {
+        return Some(name);
+    }
+
+    if word.len() < MIN_SUBSTRING_BYTES {
+        return None;
+    }
+    names
+        .iter()
+        .copied()
+        .filter(|name| name.contains(&word))
+        .min_by_key(|name| name.len())
 }
 
 /// Formats a "did you mean" hint for the [`nearest`] entry of `names`, if there is one.
@@ -52,8 +58,12 @@ pub(crate) fn did_you_mean_any(word: &str, names: &[&str]) -> Option<String> {
         .copied()
         .filter(|name| !word.is_empty() && name.contains(&word));
     let suggestions = unique(nearest(&word, names).into_iter().chain(containing));
-    let quoted = suggestions.iter().take(MAX_SUGGESTIONS);
-    let quoted: Vec<String> = quoted.map(|name| format!("`{name}`")).collect();
+
+    let quoted: Vec<String> = suggestions
+        .iter()
+        .take(MAX_SUGGESTIONS)
+        .map(|name| format!("`{name}`"))
+        .collect();
     Some(match quoted.split_last()? {
         (only, []) => format!("did you mean {only}?"),
         (last, others) => format!("did you mean {} or {last}?", others.join(", ")),

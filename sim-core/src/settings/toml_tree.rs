@@ -114,15 +114,17 @@ const MAX_SYNTAX_ERRORS: usize = 20;
 /// # Errors
 /// Returns up to 20 syntax errors.
 pub fn parse_file(text: &str, layer: SourceLayer) -> Result<TomlNode, Vec<ConfigError>> {
-    let (table, errors) = DeTable::parse_recoverable(text);
-    if !errors.is_empty() {
-        let errors = errors.iter().take(MAX_SYNTAX_ERRORS);
-        let mut errors: Vec<_> = errors
+    let (table, parser_errors) = DeTable::parse_recoverable(text);
+    if !parser_errors.is_empty() {
+        let mut errors: Vec<_> = parser_errors
+            .iter()
+            .take(MAX_SYNTAX_ERRORS)
             .map(|error| syntax_error(error, text, layer))
             .collect();
         errors.dedup();
         return Err(errors);
     }
+
     let location = Location { layer, span: 0..0 };
     Ok(TomlNode {
         location,
@@ -157,8 +159,9 @@ pub(crate) fn parse_override(
 pub(super) const BACKSLASH_FIX: &str =
     "in a Windows path, write `/` instead of `\\`, or put the path in single quotes";
 
-fn syntax_error(error: &toml::de::Error, text: &str, layer: SourceLayer) -> ConfigError {
-    let span = error
+/// Converts an error of the TOML parser, and adds a fix for two common mistakes.
+fn syntax_error(parser_error: &toml::de::Error, text: &str, layer: SourceLayer) -> ConfigError {
+    let span = parser_error
         .span()
         .map(|span| span.start.min(text.len())..span.end.min(text.len()));
     let origin = if layer == SourceLayer::Overlay {
@@ -166,7 +169,7 @@ fn syntax_error(error: &toml::de::Error, text: &str, layer: SourceLayer) -> Conf
     } else {
         Origin::File
     };
-    let message = error.message();
+    let message = parser_error.message();
     let error = ConfigError {
         origin,
         span: span.clone(),
@@ -175,22 +178,20 @@ fn syntax_error(error: &toml::de::Error, text: &str, layer: SourceLayer) -> Conf
     let Some(span) = span else {
         return error;
     };
+
     // The `toml` crate has no error kinds, so its message is the only way to recognize a key with
     // both a value and a table, as in `policy = "nginx"` followed by `[policy.nginx]`.
     if message.contains("cannot extend value") {
         let key = &text[span];
-        let assigns_key = |line: &str| {
-            line.strip_prefix(key)
-                .is_some_and(|rest| rest.trim_start().starts_with('='))
+        let line = match find_assignment(text, key) {
+            Some(number) => format!(" on line {number}"),
+            None => String::new(),
         };
-        let line = text
-            .lines()
-            .position(assigns_key)
-            .map_or(String::new(), |at| format!(" on line {}", at + 1));
         return error.fix(format!(
             "`{key}` is already set{line}; delete that line and keep this table"
         ));
     }
+
     // The parser reports each backslash of a Windows path. These errors are moved to the first
     // backslash of the string, so that they are equal and the caller keeps only one.
     let is_about_escape = message.contains("escaped value") || message.contains("unicode value");
@@ -198,14 +199,25 @@ fn syntax_error(error: &toml::de::Error, text: &str, layer: SourceLayer) -> Conf
         && let Some((before, string)) = text[..span.start].rsplit_once('"')
         && let Some(offset) = string.find('\\')
     {
-        let at = before.len() + 1 + offset;
+        let string_start = before.len() + 1;
+        let backslash = string_start + offset;
         return ConfigError {
-            span: Some(at..at + 1),
+            span: Some(backslash..backslash + 1),
             problem: "invalid TOML: this string has an invalid escape sequence".into(),
             ..error.fix(BACKSLASH_FIX)
         };
     }
+
     error
+}
+
+/// Returns the number of the first line that assigns a value to `key`, counting from 1.
+fn find_assignment(text: &str, key: &str) -> Option<usize> {
+    let index = text.lines().position(|line| {
+        line.strip_prefix(key)
+            .is_some_and(|rest| rest.trim_start().starts_with('='))
+    })?;
+    Some(index + 1)
 }
 
 /// Replaces control characters, so that echoing a key or value cannot inject terminal escape

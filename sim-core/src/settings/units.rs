@@ -33,6 +33,7 @@ pub fn parse_duration(text: &str) -> Result<Nanos, String> {
     {
         return Err("the unit is missing".into());
     }
+
     let duration = humantime::parse_duration(text).map_err(|error| match error {
         humantime::DurationError::UnknownUnit { unit, .. } if unit.is_empty() => {
             "the unit is missing".into()
@@ -43,10 +44,11 @@ pub fn parse_duration(text: &str) -> Result<Nanos, String> {
         }
         _ => "expected a number with a unit".into(),
     })?;
-    u64::try_from(duration.as_nanos())
-        .ok()
-        .filter(|ns| *ns <= MAX_DURATION_NS)
-        .ok_or_else(|| "longer than 146 years".into())
+
+    match u64::try_from(duration.as_nanos()) {
+        Ok(duration_ns) if duration_ns <= MAX_DURATION_NS => Ok(duration_ns),
+        _ => Err("longer than 146 years".into()),
+    }
 }
 
 /// Formats a duration as a setting, in the largest unit, up to seconds, that keeps it exact: `1500us`, `20s`.

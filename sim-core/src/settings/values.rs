@@ -65,29 +65,28 @@ pub fn reject_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, noun: &str, 
         Value::Integer(Some(integer)) => (*integer).try_into().ok(),
         _ => None,
     };
+
     let problem = match number {
         Some(_) => format!("is ambiguous: it could be a number of {noun} or an ID"),
         None => format!("is not a valid selection of {noun}"),
     };
     let error = reader.reject(item, problem);
     error.allowed = Some(allowed.to_owned());
-    if let Some(number) = number.map(u64::from) {
-        let ranges = [0..number, number..number + 1].into_iter();
-        error.quick_fixes = ranges
-            .filter(|ids| !ids.is_empty())
-            .map(|ids| QuickFix::Replace(format!("\"{}..{}\"", ids.start, ids.end)))
-            .collect();
+
+    let Some(number) = number.map(u64::from) else {
+        return;
+    };
+    let as_id = format!("\"{number}..{}\"", number + 1);
+    if number == 0 {
+        error.fix = Some(format!("use {as_id} for ID {number}"));
+        error.quick_fixes = vec![QuickFix::Replace(as_id)];
+    } else {
+        let as_count = format!("\"0..{number}\"");
+        error.fix = Some(format!(
+            "use {as_count} for the first {number}, or {as_id} for ID {number}"
+        ));
+        error.quick_fixes = vec![QuickFix::Replace(as_count), QuickFix::Replace(as_id)];
     }
-    error.fix = number.map(|number| {
-        let count = match number {
-            0 => String::new(),
-            _ => format!("\"0..{number}\" for the first {number}, or "),
-        };
-        format!(
-            "use {count}\"{number}..{}\" for ID {number}",
-            u64::from(number) + 1
-        )
-    });
 }
 
 /// Reads a string that must be one of `words`.
