@@ -54,21 +54,28 @@ pub(crate) static MODEL_KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<
 /// Returns the keys of `T`, which is a [`Scenario`] or contains one, in listing order. It leaks their
 /// texts, so call it once.
 pub fn reference<T: Settings + Default>() -> Vec<KeyDoc> {
-    let (mut keys, mut rank) = (Vec::new(), None);
-    T::default().keys(&mut KeyVisitor::List(&mut keys, ""));
-    let ranked = keys.into_iter().map(|key| {
-        rank = ORDER
+    let mut declared = Vec::new();
+    T::default().keys(&mut KeyVisitor::List(&mut declared, ""));
+
+    let mut ranked = Vec::new();
+    let mut previous_rank = None;
+    for key in declared {
+        let own_rank = ORDER
             .split_whitespace()
-            .position(|prefix| path_covers(prefix, key.path))
-            .or(rank);
-        (rank, key)
-    });
-    let mut ranked: Vec<_> = ranked.collect();
+            .position(|prefix| path_covers(prefix, key.path));
+        let rank = own_rank.or(previous_rank);
+        ranked.push((rank, key));
+        previous_rank = rank;
+    }
     ranked.sort_by_key(|(rank, _)| *rank);
+
     let mut keys: Vec<KeyDoc> = ranked.into_iter().map(|(_, key)| key).collect();
     for description in UNDECLARED.iter() {
-        let is_next = |key: &KeyDoc| description.before.as_deref() == Some(key.path);
-        let position = keys.iter().position(is_next).unwrap_or(keys.len());
+        let next_path = description.before.as_deref();
+        let position = keys
+            .iter()
+            .position(|key| Some(key.path) == next_path)
+            .unwrap_or(keys.len());
         keys.insert(position, description.key());
     }
     keys
@@ -107,9 +114,13 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
 
 /// Returns the shortest paths that end with `end`, such as `servers.0.backlog` for `backlog`.
 fn complete_path(end: &str, keys: &[KeyDoc]) -> Vec<String> {
-    let (end, depth) = (format!(".{end}"), |path: &str| path.matches('.').count());
-    let paths = keys.iter().map(|doc| doc.path);
-    let paths = paths.filter(|path| path.ends_with(&end) && !path_covers("faults", path));
+    let suffix = format!(".{end}");
+    let paths = keys
+        .iter()
+        .map(|doc| doc.path)
+        .filter(|path| path.ends_with(&suffix) && !path_covers("faults", path));
+
+    let depth = |path: &str| path.matches('.').count();
     let shortest = paths.clone().map(depth).min();
     paths
         .filter(|path| Some(depth(path)) == shortest)

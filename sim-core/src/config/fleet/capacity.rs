@@ -82,14 +82,18 @@ impl ServerGroup {
             cpu_per_s: cpu.map(|(cores, cpu_ns)| cores * 1e9 / cpu_ns),
             usable_share: 1.0,
         };
+
         if let Some(antagonist) = self.behavior.antagonist {
-            let (normal_ns, slow_ns) = (antagonist.normal_ns as f64, antagonist.slow_ns as f64);
+            let normal_ns = antagonist.normal_ns as f64;
+            let slow_ns = antagonist.slow_ns as f64;
             capacity.usable_share *=
                 (normal_ns + slow_ns / antagonist.factor) / (normal_ns + slow_ns);
         }
+
         if let Some(pauses) = &self.behavior.pauses {
             capacity.usable_share /= 1.0 + pauses.rate * pauses.length.mean_ns() / 1e9;
         }
+
         if let Some(slowdown) = self.behavior.slowdown {
             // The throughput peaks either at the knee, or with the requests that saturate the server.
             let saturating = capacity.full_speed_per_s() * service_ns / 1e9;
@@ -97,6 +101,7 @@ impl ServerGroup {
             let saturated_speed = 1.0 / (1.0 + slowdown.slope * (saturating - knee));
             capacity.usable_share *= saturated_speed.max(knee / saturating);
         }
+
         capacity
     }
 }
@@ -124,6 +129,7 @@ impl Scenario {
         {
             return 0.0;
         }
+
         // Backup servers can take the excess, and a policy can have more cache hits than estimated.
         let group_per_s = |group: &ServerGroup| {
             f64::from(group.count) * group.capacity(&self.requests, 0.0).per_s()
@@ -143,19 +149,27 @@ impl Scenario {
         ((f64::from(group.concurrency) * used_share).round() as u32).max(1)
     }
 
+    /// Returns each server group with the path of its table, including the groups that faults add.
+    pub(super) fn groups_by_path(&self) -> Vec<(String, &ServerGroup)> {
+        let mut groups = Vec::new();
+        for (index, group) in self.servers.iter().enumerate() {
+            groups.push((format!("servers.{index}"), group));
+        }
+        for (index, fault) in self.faults.iter().enumerate() {
+            if let FaultKind::Add { group } = &fault.kind {
+                groups.push((format!("faults.{index}.add"), group));
+            }
+        }
+        groups
+    }
+
     /// Checks that the CPU time of each group fits into its service time.
     pub(crate) fn check_cpu_times(&self, checker: &mut Checker) {
-        let configured = self.servers.iter().enumerate();
-        let configured = configured.map(|(index, group)| (format!("servers.{index}"), group));
-        let faults = self.faults.iter().enumerate();
-        let added = faults.filter_map(|(index, fault)| match &fault.kind {
-            FaultKind::Add { group } => Some((format!("faults.{index}.add"), group)),
-            _ => None,
-        });
-        for (path, group) in configured.chain(added) {
+        for (path, group) in self.groups_by_path() {
             let Some(cpu_ns) = group.behavior.cpu_time_ns else {
                 continue;
             };
+
             let service_ns = group.mean_work_ns(&self.requests);
             let longest = format_duration(service_ns as Nanos);
             let message = ErrorMessage::new("is longer than the mean service time")

@@ -17,6 +17,8 @@ use crate::util::time::{Nanos, SECOND};
 
 /// Maximum number of `[[servers]]` groups. Some metrics search the groups once per server.
 const MAX_GROUPS: usize = 65_536;
+/// Maximum of load balancers x servers. A billion server states take about 30 GB.
+const MAX_SERVER_STATES: u64 = 1_000_000_000;
 
 settings! {
     /// A fleet, its workload, the faults to inject and one policy. It holds what affects a run and
@@ -266,6 +268,31 @@ impl Scenario {
 
     /// Runs the checks that involve several keys.
     fn check(&self, checker: &mut Checker) {
+        self.check_window(checker);
+
+        let longest_ns = self.duration_ns.saturating_add(self.drain_ns);
+        let lookahead_ns = lookahead_ns(&self.network, self.has_peer_messages());
+        self.check_replay_length(checker, longest_ns);
+        self.engine
+            .check(checker, lookahead_ns, self.duration_ns, longest_ns);
+
+        self.check_fleet(checker);
+        self.check_status_gossip(checker);
+        self.check_registry(checker);
+
+        let table = format!("policy.{}", self.policy.name());
+        checker.within(&table, |checker| self.check_policy(checker));
+
+        self.check_sessions(checker);
+        self.check_caches(checker);
+        self.check_requests(checker);
+        self.check_cpu_times(checker);
+        zones::check(self, checker);
+        faults::validate::check(self, checker);
+    }
+
+    /// Checks that there is time to measure between the warm-up and the end of the run.
+    fn check_window(&self, checker: &mut Checker) {
         let message = ErrorMessage::new("must be shorter than `duration`, or nothing is measured")
             .allowed(format!(
                 "at least 0s and less than {}",
@@ -277,6 +304,7 @@ impl Scenario {
             &["duration"],
             message,
         );
+
         let window = self.window();
         let message = ErrorMessage::new(format!(
             "leaves nothing to measure after rounding up to engine.quantum ({})",
@@ -285,48 +313,29 @@ impl Scenario {
         .allowed(format!("above {}", format_duration(window.start)));
         let depends_on = ["warmup", "engine.quantum", "engine.tick", "network"];
         checker.check(!window.is_empty(), "duration", &depends_on, message);
-        let longest_ns = self.duration_ns.saturating_add(self.drain_ns);
-        let lookahead_ns = lookahead_ns(&self.network, self.has_peer_messages());
-        self.check_replay_length(checker, longest_ns);
-        self.engine
-            .check(checker, lookahead_ns, self.duration_ns, longest_ns);
-        self.check_fleet(checker);
-        self.check_status_gossip(checker);
-        self.check_registry(checker);
-        let table = format!("policy.{}", self.policy.name());
-        checker.within(&table, |checker| self.check_policy(checker));
-        self.check_sessions(checker);
-        self.check_caches(checker);
-        self.check_requests(checker);
-        self.check_cpu_times(checker);
-        zones::check(self, checker);
-        faults::validate::check(self, checker);
     }
 
+    /// Checks the size of the fleet, the names of its groups, and that its servers can be discovered.
     fn check_fleet(&self, checker: &mut Checker) {
         let groups = self.servers.len();
         let message = ErrorMessage::new(format!("has too many groups ({groups})"))
             .allowed(format!("{MAX_GROUPS}"))
             .help("combine identical servers into one group with a `count`");
         checker.check(groups <= MAX_GROUPS, "servers", &[], message);
+
         for (index, group) in self.servers.iter().enumerate() {
-            let mut earlier = self.servers[..index].iter();
-            let duplicate = group
-                .name
-                .as_ref()
-                .and_then(|name| earlier.position(|other| other.name.as_ref() == Some(name)));
-            let message = ErrorMessage::new(format!(
-                "is already the name of servers.{}",
-                duplicate.unwrap_or_default()
-            ))
-            .help("give each group a unique name");
-            checker.check(
-                duplicate.is_none(),
-                &format!("servers.{index}.name"),
-                &[],
-                message,
-            );
+            if group.name.is_none() {
+                continue;
+            }
+            let earlier = &self.servers[..index];
+            if let Some(duplicate) = earlier.iter().position(|other| other.name == group.name) {
+                let message =
+                    ErrorMessage::new(format!("is already the name of servers.{duplicate}"))
+                        .help("give each group a unique name");
+                checker.check(false, &format!("servers.{index}.name"), &[], message);
+            }
         }
+
         let message =
             ErrorMessage::new("needs heartbeats, or load balancers never discover a server")
                 .help("remove this key, or turn heartbeats on");
@@ -337,49 +346,56 @@ impl Scenario {
             &["heartbeat"],
             message,
         );
-        let (servers, nodes) = (checker.limits.max_servers, self.nodes.count);
+
+        let servers = checker.limits.max_servers;
         let message = ErrorMessage::new("the scenario has too many servers").allowed(format!(
             "at most {MAX_SERVERS}, including those that `add` faults create"
         ));
         checker.check(servers <= MAX_SERVERS, "servers", &[], message);
-        // A billion server states take about 30 GB.
-        let states = servers.saturating_mul(nodes.into());
+
+        let states = servers.saturating_mul(self.nodes.count.into());
         let message = ErrorMessage::new(format!(
             "is too large: load balancers x servers is {states}"
         ))
         .allowed("load balancers x servers up to 1,000,000,000");
         checker.check(
-            states <= 1_000_000_000,
+            states <= MAX_SERVER_STATES,
             "nodes.count",
             &SERVER_COUNT_KEYS,
             message,
         );
     }
 
+    /// Checks the policy's name and settings, and that the scenario provides what the policy needs.
     fn check_policy(&self, checker: &mut Checker) {
         let policy = &self.policy;
-        let is_name = (1..=1000).contains(&policy.name().chars().count());
+        let is_valid_name = (1..=1000).contains(&policy.name().chars().count());
         let message = ErrorMessage::new("is not a valid name").allowed("1 to 1000 characters");
-        checker.check(is_name, "", &[], message);
+        checker.check(is_valid_name, "", &[], message);
+
         let message = ErrorMessage::new("needs request keys, but requests have none")
             .help("set workload.keys.zipf = { count = 10000, exponent = 1.0 }");
         let needs = policy.requirements();
         let has_keys = !needs.keys || self.workload.has_keys();
         checker.check(has_keys, "", &["workload"], message);
-        let message = if policy.system().is_some() {
-            ErrorMessage::new("needs heartbeats, which a real proxy does not get")
-                .help("set load_reports = \"responses\"")
-        } else if self.has_registry() {
-            ErrorMessage::new("needs load reports, which a registry does not pass on")
-                .help("set heartbeat.piggyback = true, or choose another policy")
-        } else {
-            ErrorMessage::new("needs heartbeats, but they are off")
-                .help("remove heartbeat = \"off\"")
-        };
-        let lacks_loads = needs.heartbeats && !self.heartbeat.piggyback;
-        let has_needed_reports = self.heartbeat.is_on && !self.has_registry()
-            || !(lacks_loads || needs.push_signals == Some(SignalTrigger::Heartbeats));
-        checker.check(has_needed_reports, "", &["heartbeat"], message);
+
+        let gets_heartbeats = self.heartbeat.is_on && !self.has_registry();
+        let loads_need_heartbeats = needs.heartbeats && !self.heartbeat.piggyback;
+        let signals_need_heartbeats = needs.push_signals == Some(SignalTrigger::Heartbeats);
+        if !gets_heartbeats && (loads_need_heartbeats || signals_need_heartbeats) {
+            let message = if policy.system().is_some() {
+                ErrorMessage::new("needs heartbeats, which a real proxy does not get")
+                    .help("set load_reports = \"responses\"")
+            } else if self.has_registry() {
+                ErrorMessage::new("needs load reports, which a registry does not pass on")
+                    .help("set heartbeat.piggyback = true, or choose another policy")
+            } else {
+                ErrorMessage::new("needs heartbeats, but they are off")
+                    .help("remove heartbeat = \"off\"")
+            };
+            checker.check(false, "", &["heartbeat"], message);
+        }
+
         policy.clone().keys(&mut KeyVisitor::Check(checker));
         policy.check(checker);
         if let PolicyConfig::Expression(expression) = policy.underlying() {

@@ -75,22 +75,30 @@ pub(crate) fn draw_kind(kinds: &[KindParams], work: Work) -> usize {
 impl Scenario {
     /// Returns the run parameters of each request kind, followed by those of the default kind.
     pub(crate) fn kind_params(&self) -> Vec<KindParams> {
-        let (mut shares_ppm, mut clients_end) = (0, 0_u32);
-        let kinds = self.closed_loops().enumerate().map(|(index, closed_loop)| {
+        // Both are running totals over the kinds.
+        let mut shares_ppm = 0;
+        let mut clients_end = 0_u32;
+
+        let mut params = Vec::new();
+        for (index, closed_loop) in self.closed_loops().enumerate() {
             let kind = self.requests.get(index);
-            shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
-            clients_end = clients_end
-                .saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
-            let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
-            let service = kind.map(|kind| kind.service_time.sampler());
-            KindParams {
+            match kind {
+                Some(kind) => shares_ppm += kind.share_ppm,
+                // The default kind gets the remaining requests.
+                None => shares_ppm = ALL_PPM,
+            }
+            if let Some(closed_loop) = closed_loop {
+                clients_end = clients_end.saturating_add(closed_loop.clients);
+            }
+
+            params.push(KindParams {
                 shares_ppm,
                 clients_end,
-                think,
-                service,
-            }
-        });
-        kinds.collect()
+                think: closed_loop.map(|closed_loop| closed_loop.think.sampler()),
+                service: kind.map(|kind| kind.service_time.sampler()),
+            });
+        }
+        params
     }
 
     /// Returns the names of the request kinds, in the order of
@@ -116,6 +124,7 @@ impl Scenario {
         !self.requests.is_empty() || self.has_handshakes()
     }
 
+    /// Checks the request classes, and the features that conflict with their service times.
     pub(crate) fn check_requests(&self, checker: &mut Checker) {
         for (index, kind) in self.requests.iter().enumerate() {
             let key = format!("requests.{index}");
@@ -127,32 +136,33 @@ impl Scenario {
             );
             let is_valid = is_valid_name(&kind.name) && !kind.name.contains('.') && !is_taken;
             checker.check(is_valid, &format!("{key}.name"), &[], message);
+
             let message = ErrorMessage::new("has no traffic")
                 .help("add a `share`, for example share = 0.1, or a `closed_loop`");
-            let is_valid = kind.share_ppm > 0 || kind.closed_loop.is_some();
-            checker.check(is_valid, &key, &[&format!("{key}.share")], message);
+            let has_traffic = kind.share_ppm > 0 || kind.closed_loop.is_some();
+            checker.check(has_traffic, &key, &[&format!("{key}.share")], message);
         }
-        let shares: u64 = self
+
+        let total_ppm: u64 = self
             .requests
             .iter()
             .map(|kind| u64::from(kind.share_ppm))
             .sum();
         let message =
             ErrorMessage::new("the shares add up to more than 1").allowed("a total of at most 1");
-        checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
+        checker.check(total_ppm <= ALL_PPM.into(), "requests", &[], message);
+
         let message = ErrorMessage::new("cannot be combined with a trace that has service times")
             .help(crate::model::trace::IGNORE_SERVICE_TIMES);
-        let is_valid = self.requests.is_empty() || !self.workload.has_traced_service_times();
-        checker.check(is_valid, "requests", &[], message);
+        let conflicts_with_trace =
+            !self.requests.is_empty() && self.workload.has_traced_service_times();
+        checker.check(!conflicts_with_trace, "requests", &[], message);
+
         let message = ErrorMessage::new(
             "`cache` cannot be combined with `handshake` or requests.N.service_time",
         )
         .help("remove either the cache or those keys");
-        checker.check(
-            !self.nodes_compute_service_time() || !self.has_cache(),
-            "servers",
-            &[],
-            message,
-        );
+        let conflicts_with_cache = self.nodes_compute_service_time() && self.has_cache();
+        checker.check(!conflicts_with_cache, "servers", &[], message);
     }
 }
