@@ -38,11 +38,12 @@ impl EventResult {
     /// Returns the share of all attempts that went to the event's servers before it and after it.
     /// A share is `None` if the event has no servers, or if there were no attempts.
     pub fn shares(&self) -> [Option<f64>; 2] {
-        [0, 1].map(|period| {
-            let [part, all] = [self.attempts, self.all_attempts]
-                .map(|counts| counts[period + 1].saturating_sub(counts[period]));
+        let share_between = |from: usize, to: usize| {
+            let part = self.attempts[to].saturating_sub(self.attempts[from]);
+            let all = self.all_attempts[to].saturating_sub(self.all_attempts[from]);
             (all > 0).then(|| part as f64 / all as f64)
-        })
+        };
+        [share_between(0, 1), share_between(1, 2)]
     }
 }
 
