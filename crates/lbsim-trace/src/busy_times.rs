@@ -22,34 +22,67 @@ const SPACING: u64 = 2;
 /// runs that measure only a part of the trace.
 pub fn find(arrivals_ns: &[Nanos]) -> Vec<Nanos> {
     let count = arrivals_ns.len();
-    let candidates = BASELINE_REQUESTS.min(count / 2)..count - count / 4;
-    let span_ns = |index: usize, lookahead: usize| {
-        arrivals_ns[(index + lookahead.min(count / 4)).min(count - 1)] - arrivals_ns[index]
-    };
-    let limits = LOOKAHEADS.map(|lookahead| {
-        let mut spans_ns: Vec<Nanos> = candidates
-            .clone()
-            .map(|index| span_ns(index, lookahead))
-            .collect();
-        let (_, median_ns, _) = spans_ns.select_nth_unstable(candidates.len() / 2);
-        (lookahead, median_ns.saturating_mul(MAX_SLOWDOWN))
-    });
-    let select = |indices: Range<usize>, limits: &[(usize, Nanos)]| {
-        let (mut times_ns, mut after_ns) = (Vec::new(), 0);
-        for index in indices {
-            let is_within = |&(lookahead, limit_ns)| span_ns(index, lookahead) <= limit_ns;
-            if arrivals_ns[index] > after_ns && limits.iter().all(is_within) {
-                times_ns.push(arrivals_ns[index]);
-                after_ns = arrivals_ns[index].saturating_mul(SPACING);
-            }
-        }
-        times_ns
-    };
+    let best = BASELINE_REQUESTS.min(count / 2)..count - count / 4;
+    let limits = LOOKAHEADS.map(|lookahead| SpanLimit::new(arrivals_ns, best.clone(), lookahead));
+    let mut times_ns = select_times(arrivals_ns, best.clone(), &limits);
+
     // If the run excludes the best times, a lone burst is better than silence.
     let [burst_limits @ .., _] = &limits;
-    let mut times_ns = select(candidates.clone(), &limits);
-    times_ns.extend(select(0..candidates.start, burst_limits).iter().rev());
-    times_ns.extend(select(candidates.end..count - 1, burst_limits));
+    let earlier_ns = select_times(arrivals_ns, 0..best.start, burst_limits);
+    let later_ns = select_times(arrivals_ns, best.end..count - 1, burst_limits);
+    times_ns.extend(earlier_ns.iter().rev());
+    times_ns.extend(later_ns);
+    times_ns
+}
+
+/// How long the next `lookahead` requests may take to arrive after a busy time.
+struct SpanLimit {
+    lookahead: usize,
+    max_ns: Nanos,
+}
+
+impl SpanLimit {
+    /// Derives the limit from the median span after the requests at `indices`.
+    fn new(arrivals_ns: &[Nanos], indices: Range<usize>, lookahead: usize) -> Self {
+        let middle = indices.len() / 2;
+        let mut spans_ns: Vec<Nanos> = indices
+            .map(|index| span_ns(arrivals_ns, index, lookahead))
+            .collect();
+        let (_, median_ns, _) = spans_ns.select_nth_unstable(middle);
+
+        Self {
+            lookahead,
+            max_ns: median_ns.saturating_mul(MAX_SLOWDOWN),
+        }
+    }
+}
+
+/// Returns how long the `lookahead` requests after the request at `index` take to arrive. Looks
+/// ahead by at most a quarter of the trace.
+fn span_ns(arrivals_ns: &[Nanos], index: usize, lookahead: usize) -> Nanos {
+    let count = arrivals_ns.len();
+    let last = (index + lookahead.min(count / 4)).min(count - 1);
+    arrivals_ns[last] - arrivals_ns[index]
+}
+
+/// Returns the arrivals at `indices` that meet all `limits`, thinned out by [`SPACING`].
+fn select_times(arrivals_ns: &[Nanos], indices: Range<usize>, limits: &[SpanLimit]) -> Vec<Nanos> {
+    let mut times_ns = Vec::new();
+    let mut skip_until_ns = 0;
+    for index in indices {
+        let at_ns = arrivals_ns[index];
+        if at_ns <= skip_until_ns {
+            continue;
+        }
+
+        let is_busy = limits
+            .iter()
+            .all(|limit| span_ns(arrivals_ns, index, limit.lookahead) <= limit.max_ns);
+        if is_busy {
+            times_ns.push(at_ns);
+            skip_until_ns = at_ns.saturating_mul(SPACING);
+        }
+    }
     times_ns
 }
 

@@ -55,22 +55,33 @@ impl RequestsPerSecond {
         }
     }
 
+    /// Slides a window over the seconds, and records each window that is the busiest so far.
     pub(crate) fn find_peaks(&self) -> Peaks {
         let length_s = self.0.last().map_or(1, |(second, _)| second + 1);
         let total: u64 = self.0.iter().map(|(_, count)| count).sum();
-        let window_s = (WINDOW_REQUESTS * length_s).div_ceil(total.max(1));
-        let window_s = window_s.min(MAX_WINDOW_S).min(length_s);
-        let (mut records, mut first, mut requests) = (Vec::new(), 0, 0);
+        let window_s = (WINDOW_REQUESTS * length_s)
+            .div_ceil(total.max(1))
+            .min(MAX_WINDOW_S)
+            .min(length_s);
+
+        let mut records = Vec::new();
+        let mut oldest = 0;
+        let mut in_window = 0;
         for &(second, count) in &self.0 {
-            requests += count;
-            while self.0[first].0 + window_s <= second {
-                requests -= self.0[first].1;
-                first += 1;
+            in_window += count;
+            while let Some(&(old_second, old_count)) = self.0.get(oldest)
+                && old_second + window_s <= second
+            {
+                in_window -= old_count;
+                oldest += 1;
             }
-            if records.last().is_none_or(|(_, most)| requests > *most) {
-                records.push(((second + 1).max(window_s).saturating_mul(SECOND), requests));
+
+            if records.last().is_none_or(|(_, most)| in_window > *most) {
+                let end_s = (second + 1).max(window_s);
+                records.push((end_s.saturating_mul(SECOND), in_window));
             }
         }
+
         Peaks {
             window_ns: window_s * SECOND,
             records,

@@ -18,17 +18,25 @@ pub fn refuse_several_metrics(
     syntax: Syntax,
     file: &str,
 ) -> Result<(), UserError> {
-    let is_metric = |column: &&Column| matches!(&*column.name, "metric" | "metric_name");
-    let Some(Column { name, values }) = columns.iter().find(is_metric) else {
+    let metric_column = columns
+        .iter()
+        .find(|column| matches!(&*column.name, "metric" | "metric_name"));
+    let Some(Column { name, values }) = metric_column else {
         return Ok(());
     };
-    let is_used = |prefix: &&str| values.iter().any(|value| value.starts_with(prefix));
-    let Some(prefix) = REQUEST_PREFIXES.into_iter().find(is_used) else {
+
+    let used_prefix = REQUEST_PREFIXES
+        .into_iter()
+        .find(|prefix| values.iter().any(|value| value.starts_with(prefix)));
+    let Some(prefix) = used_prefix else {
         return Ok(());
     };
-    if values.iter().all(|value| *value == values[0]) {
+
+    let has_one_metric = values.iter().all(|value| *value == values[0]);
+    if has_one_metric {
         return Ok(());
     }
+
     let is_compressed = Path::new(file).extension() == Some("gz".as_ref());
     let grep = if is_compressed { "zgrep" } else { "grep" };
     let file = shell_quote(file);
@@ -40,6 +48,7 @@ pub fn refuse_several_metrics(
         let filter = format!("{grep} -w -e {name} -e {prefix}_duration {file}");
         (format!("{filter} > requests.csv"), "metric_value")
     };
+
     Err(
         UserError::new("the file has one line per metric of k6, and not one per request")
             .with_help(format!("keep one line per request:\n    {command}"))

@@ -78,6 +78,7 @@ pub fn of_duration(
     if holds_for_most(values, |value| value.ends_with(char::is_alphabetic)) {
         return Unit::InValues;
     }
+
     // A decimal comma counts, so that the error is about the comma and not about the unit.
     let has_decimals = values
         .iter()
@@ -87,17 +88,20 @@ pub fn of_duration(
         Some(SECOND) if !has_decimals => None,
         unit_ns => unit_ns,
     };
-    if let Some(ns) = normalize_name(name).1.or(implied_ns).or(of_format_ns) {
+    let (_, suffix_ns) = normalize_name(name);
+    if let Some(ns) = suffix_ns.or(implied_ns).or(of_format_ns) {
         return Unit::Of(ns);
     }
+
     if syntax != Syntax::Text {
         return Unit::Unknown;
     }
+
     // The unit may be the next field, as in `31.205 ms`.
-    let next = columns
+    let next_word = columns
         .get(number + 1)
         .and_then(|column| column.values.first());
-    match next.and_then(|word| unit(word)) {
+    match next_word.and_then(|word| unit(word)) {
         Some(ns) => Unit::Of(ns),
         None if has_decimals => Unit::Of(SECOND),
         None => Unit::Unknown,
