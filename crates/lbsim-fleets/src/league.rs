@@ -158,7 +158,9 @@ impl League {
     /// between the fleets with the worst p99 and those with the worst error rate, relative to the
     /// best policy.
     pub fn worst_fleets(&self, policy: &str) -> Vec<Loss<'_>> {
-        let (mut slow, mut failing) = (Vec::new(), Vec::new());
+        // Each loss is paired with the size of its gap.
+        let mut slow = Vec::new();
+        let mut failing = Vec::new();
         for (seed, comparison) in self.comparisons(policy) {
             let score = comparison.score;
             let loss = |best, measure| Loss {
@@ -167,7 +169,9 @@ impl League {
                 best,
                 measure,
             };
-            if let (Some(best), Some(ratio)) = (comparison.fastest, comparison.p99_ratio())
+
+            if let Some(best) = comparison.fastest
+                && let Some(ratio) = comparison.p99_ratio()
                 && ratio > NEAR_RATIO
             {
                 slow.push((ratio, loss(best, Measure::P99)));
@@ -178,15 +182,21 @@ impl League {
                 failing.push((excess, loss(best, Measure::ErrorRate)));
             }
         }
+
+        // A stable sort by the rank within each list interleaves the two lists.
         let mut ranked = Vec::new();
         for mut losses in [slow, failing] {
-            losses.sort_by(|a, b| b.0.total_cmp(&a.0));
-            ranked.extend(losses.into_iter().map(|(_, loss)| loss).enumerate());
+            losses.sort_by(|(gap, _), (other_gap, _)| other_gap.total_cmp(gap));
+            for (rank, (_, loss)) in losses.into_iter().enumerate() {
+                ranked.push((rank, loss));
+            }
         }
         ranked.sort_by_key(|(rank, _)| *rank);
+
         let mut worst: Vec<Loss<'_>> = Vec::new();
         for (_, loss) in ranked {
-            if worst.len() < WORST_FLEETS && worst.iter().all(|other| other.seed != loss.seed) {
+            let is_listed = worst.iter().any(|other| other.seed == loss.seed);
+            if !is_listed && worst.len() < WORST_FLEETS {
                 worst.push(loss);
             }
         }

@@ -75,28 +75,40 @@ impl PolicyScore {
             let index = MetricIndex::resolve(scenario, id.into())?;
             Some(index.estimate(runs.iter().copied())?.mean)
         };
-        let (window, arrived) = (scenario.window(), mean(MetricId::Arrived).unwrap_or(1.0));
+
+        let arrived = mean(MetricId::Arrived).unwrap_or(1.0);
+        let window = scenario.window();
         let messages_per_s = mean(MetricId::LoadSignalsPerS).unwrap_or(0.0);
+        let messages = messages_per_s * seconds(window.end - window.start);
+
         let mut score = Self {
             policy: policy.to_owned(),
             p99_ms: mean(MetricId::LatencyMsP99).unwrap_or(f64::INFINITY),
             error_rate: mean(MetricId::ErrorRate).unwrap_or(1.0),
-            messages_per_request: messages_per_s * seconds(window.end - window.start)
-                / arrived.max(1.0),
+            messages_per_request: messages / arrived.max(1.0),
             is_too_short,
         };
         if has_wrong_responses(scenario) && score.p99_ms.is_finite() {
-            let mut latency = LatencyHistogram::default();
-            for run in runs {
-                latency.merge(&run.latency().unpack());
-            }
-            let correct = latency.fraction_above(MAX_WRONG_LATENCY_NS);
-            let p99_ns = latency.quantile_ns(1.0 - 0.01 * correct);
-            score.p99_ms = p99_ns.map_or(f64::INFINITY, |ns| ns as f64 / MILLISECOND as f64);
-            let wrong_per_run = (1.0 - correct) * latency.count() as f64 / runs.len() as f64;
-            score.error_rate += wrong_per_run / arrived;
+            score.count_wrong_responses(runs, arrived);
         }
         score
+    }
+
+    /// Counts the very fast responses of `runs` as errors, and leaves them out of the p99. `arrived`
+    /// is the mean number of requests in a run.
+    fn count_wrong_responses(&mut self, runs: &[&RunMetrics], arrived: f64) {
+        let mut latency = LatencyHistogram::default();
+        for run in runs {
+            latency.merge(&run.latency().unpack());
+        }
+        let correct_share = latency.fraction_above(MAX_WRONG_LATENCY_NS);
+
+        // The slowest 1% of the correct responses are also the slowest of all responses.
+        let p99_ns = latency.quantile_ns(1.0 - 0.01 * correct_share);
+        self.p99_ms = p99_ns.map_or(f64::INFINITY, |ns| ns as f64 / MILLISECOND as f64);
+
+        let wrong_per_run = (1.0 - correct_share) * latency.count() as f64 / runs.len() as f64;
+        self.error_rate += wrong_per_run / arrived;
     }
 }
 
