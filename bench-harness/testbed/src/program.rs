@@ -83,29 +83,35 @@ impl Program {
         address: SocketAddrV4,
         servers: &[Upstream],
     ) -> Proxy {
-        let describe = |server: &Upstream| {
-            self.each
+        let mut server_entries = Vec::new();
+        for server in servers {
+            let entry = self
+                .each
                 .replace("<ip>", &server.address.ip().to_string())
                 .replace("<number>", &server.address.port().to_string())
-                .replace("<weight>", &server.weight.to_string())
-        };
-        let servers: Vec<String> = servers.iter().map(describe).collect();
-        let mut text = insert_indented(&self.configuration, "servers", &servers.join("\n"));
+                .replace("<weight>", &server.weight.to_string());
+            server_entries.push(entry);
+        }
+
+        let mut text = insert_indented(&self.configuration, "servers", &server_entries.join("\n"));
         for key in SNIPPETS {
             let snippet = settings.get(key).and_then(Value::as_str);
             text = insert_indented(&text, key, snippet.unwrap_or_default());
         }
-        let threads = settings.get("threads").and_then(Value::as_integer);
-        let line = self
-            .run
-            .replace("<threads>", &threads.unwrap_or(1).to_string());
+        text = text
+            .replace("<host>", &address.ip().to_string())
+            .replace("<port>", &address.port().to_string());
+
+        let threads = settings
+            .get("threads")
+            .and_then(Value::as_integer)
+            .unwrap_or(1);
+        let command_line = self.run.replace("<threads>", &threads.to_string());
         Proxy {
-            command: self.split_command(&line),
+            command: self.split_command(&command_line),
             configuration: Some(ConfigFile {
                 name: self.file.clone(),
-                text: text
-                    .replace("<host>", &address.ip().to_string())
-                    .replace("<port>", &address.port().to_string()),
+                text,
             }),
         }
     }

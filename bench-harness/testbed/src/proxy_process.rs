@@ -44,6 +44,7 @@ impl ProxyProcess {
         if let Some(file) = proxy.configuration {
             fs::write(directory.path().join(file.name), file.text)?;
         }
+
         let program = proxy.command[0].clone();
         let (reader, writer) = io::pipe()?;
         let child = Command::new(&program)
@@ -57,6 +58,7 @@ impl ProxyProcess {
             .stderr(writer)
             .spawn()
             .map_err(|error| io::Error::other(format!("cannot start {program}: {error}")))?;
+
         let (sender, log) = mpsc::channel();
         let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
         thread::spawn(move || lines.try_for_each(|line| sender.send((Instant::now(), line))));
@@ -99,12 +101,14 @@ impl Drop for ProxyProcess {
 /// Fails if a proxy exits or does not start, or if a socket fails.
 pub fn run(trials: &[Trial<'_>]) -> io::Result<Vec<TrialResult>> {
     raise_descriptor_limit();
+
     let mut testbeds = Vec::new();
     let mut processes = Vec::new();
     let mut balancers = Vec::new();
     for (index, trial) in trials.iter().enumerate() {
-        let addresses = (0..trial.params.context.nodes).map(|_| free_proxy_address());
-        let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
+        let addresses = (0..trial.params.context.nodes)
+            .map(|_| free_proxy_address())
+            .collect::<io::Result<Vec<_>>>()?;
         let testbed = Testbed::new(trial, addresses.clone())?;
         for address in addresses {
             let proxy = (trial.launch)(address, &testbed.servers);
@@ -113,6 +117,7 @@ pub fn run(trials: &[Trial<'_>]) -> io::Result<Vec<TrialResult>> {
         }
         testbeds.push(testbed);
     }
+
     let is_ready = AtomicBool::new(false);
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -120,33 +125,47 @@ pub fn run(trials: &[Trial<'_>]) -> io::Result<Vec<TrialResult>> {
             .into_iter()
             .map(|testbed| scope.spawn(|| testbed.run(&is_ready, &is_over)))
             .collect();
-        let supervise = || {
-            wait_until_ready(balancers, &mut processes)?;
-            sleep(SETTLE_TIME);
-            is_ready.store(true, Relaxed);
-            while !threads.iter().all(ScopedJoinHandle::is_finished) {
-                sleep(POLL_INTERVAL);
-                check_running(&mut processes)?;
-            }
-            io::Result::Ok(())
-        };
-        let status = supervise();
+
+        let status = supervise(balancers, &mut processes, &threads, &is_ready);
+        // Stop the threads after an error too, because the scope waits for them.
         is_over.store(true, Relaxed);
         status?;
+
         let mut results = Vec::new();
         for (index, thread) in threads.into_iter().enumerate() {
             let (mut result, begin) = thread.join().expect("no panic")?;
-            let of_trial = processes
+            for process in processes
                 .iter_mut()
-                .filter(|process| process.trial == index);
-            result.log = of_trial
-                .flat_map(ProxyProcess::end)
-                .map(|(at, line)| ((at - begin).as_nanos() as Nanos, line))
-                .collect();
+                .filter(|process| process.trial == index)
+            {
+                for (printed_at, line) in process.end() {
+                    let at_ns = (printed_at - begin).as_nanos() as Nanos;
+                    result.log.push((at_ns, line));
+                }
+            }
             results.push(result);
         }
         Ok(results)
     })
+}
+
+/// Sets `is_ready` once the proxies at `balancers` have started, and then waits until the `threads`
+/// of all trials have finished. Fails if a proxy does not start or exits.
+fn supervise<T>(
+    balancers: Vec<SocketAddrV4>,
+    processes: &mut [ProxyProcess],
+    threads: &[ScopedJoinHandle<'_, T>],
+    is_ready: &AtomicBool,
+) -> io::Result<()> {
+    wait_until_ready(balancers, processes)?;
+    sleep(SETTLE_TIME);
+    is_ready.store(true, Relaxed);
+
+    while !threads.iter().all(ScopedJoinHandle::is_finished) {
+        sleep(POLL_INTERVAL);
+        check_running(processes)?;
+    }
+    Ok(())
 }
 
 fn check_running(processes: &mut [ProxyProcess]) -> io::Result<()> {

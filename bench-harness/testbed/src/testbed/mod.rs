@@ -109,6 +109,14 @@ pub fn free_proxy_address() -> io::Result<SocketAddrV4> {
     port(&listen_on(SocketAddrV4::new(address, 0))?).map(|port| SocketAddrV4::new(address, port))
 }
 
+/// Returns the IP address of the emulated server `id`.
+const fn server_ip(id: usize) -> Ipv4Addr {
+    let [a, b] = NETWORK;
+    let subnet = (id / SERVERS_PER_SUBNET) as u8;
+    let host = (id % SERVERS_PER_SUBNET) as u8 + 1;
+    Ipv4Addr::new(a, b, subnet, host)
+}
+
 /// The periodic timer of a simulated load balancer.
 struct TimerPhase {
     /// The time between two ticks.
@@ -128,16 +136,19 @@ fn timer_phase(params: &RunParams) -> TimerPhase {
         .health
         .outlier_detection
         .map(|detection| (detection.interval_ns, Purpose::Ejection));
-    let timer = checks
-        .or(sweeps)
-        .filter(|(interval_ns, _)| *interval_ns <= MAX_ALIGNED_INTERVAL_NS);
-    let (interval_ns, first_ns) = timer.map_or((1, 0), |(interval_ns, purpose)| {
-        let phase = params.node_stream(purpose, NodeId(0)).random::<f64>();
-        (interval_ns, (phase * interval_ns as f64) as Nanos)
-    });
-    TimerPhase {
-        interval_ns,
-        first_ns,
+
+    match checks.or(sweeps) {
+        Some((interval_ns, purpose)) if interval_ns <= MAX_ALIGNED_INTERVAL_NS => {
+            let phase = params.node_stream(purpose, NodeId(0)).random::<f64>();
+            TimerPhase {
+                interval_ns,
+                first_ns: (phase * interval_ns as f64) as Nanos,
+            }
+        }
+        _ => TimerPhase {
+            interval_ns: 1,
+            first_ns: 0,
+        },
     }
 }
 
@@ -146,26 +157,49 @@ fn port(listener: &OwnedFd) -> io::Result<u16> {
     Ok(address.port())
 }
 
+/// Returns the HTTP message of `request`. A header tells the server its index, `number`.
+fn format_request(request: &Request, number: usize) -> String {
+    // Without keys in the workload, give each request its own path so that hashing spreads them.
+    let key = if request.key == 0 {
+        number as u64
+    } else {
+        request.key
+    };
+    let head = format!("/{key:x} HTTP/1.1\r\nHost: lbsim\r\nX-Lbsim: {number}\r\n");
+
+    if request.is_idempotent {
+        format!("GET {head}\r\n")
+    } else {
+        let length = POST_BODY.len();
+        format!("POST {head}Content-Length: {length}\r\n\r\n{POST_BODY}")
+    }
+}
+
+/// Returns the outcome of a request from the status code in the `head` of the proxy's response.
+fn parse_outcome(head: &str) -> RequestOutcome {
+    match head.split(' ').nth(1) {
+        Some("200") => RequestOutcome::Ok,
+        Some("502") => RequestOutcome::Lost,
+        Some("503") => RequestOutcome::Refused,
+        Some("504") => RequestOutcome::TimedOut,
+        _ => RequestOutcome::Failed,
+    }
+}
+
 impl<'a> Testbed<'a> {
     /// Creates a testbed whose servers are already listening.
     pub fn new(trial: &'a Trial<'_>, balancers: Vec<SocketAddrV4>) -> io::Result<Self> {
         let Trial {
             params, requests, ..
         } = trial;
-        let [a, b] = NETWORK;
-        let address = |i: usize| {
-            Ipv4Addr::new(
-                a,
-                b,
-                (i / SERVERS_PER_SUBNET) as u8,
-                (i % SERVERS_PER_SUBNET) as u8 + 1,
-            )
-        };
-        let groups = params.groups.iter();
-        let groups = groups.flat_map(|group| (0..group.count).map(move |_| group));
-        let backends = groups
-            .zip(0..)
-            .map(|(group, id)| MockBackend::new(params, group, ServerId(id)));
+        let mut backends = Vec::new();
+        for group in &params.groups {
+            for _ in 0..group.count {
+                let id = ServerId(backends.len() as u32);
+                backends.push(MockBackend::new(params, group, id));
+            }
+        }
+
         let mut testbed = Self {
             params,
             requests,
@@ -174,7 +208,7 @@ impl<'a> Testbed<'a> {
             balancers,
             servers: Vec::new(),
             sockets: Poller::new()?,
-            backends: backends.collect(),
+            backends,
             black_holes: Vec::new(),
             timers: BinaryHeap::new(),
             in_flight: vec![None; requests.len()],
@@ -182,13 +216,16 @@ impl<'a> Testbed<'a> {
             last_check: None,
             run: TrialResult::default(),
         };
-        let mut port = 0;
-        for i in 0..testbed.backends.len() {
-            let listener = listen_on(SocketAddrV4::new(address(i), port))?;
-            // The first listener picks a free port, and all others reuse it.
-            port = self::port(&listener)?;
-            testbed.servers.push(SocketAddrV4::new(address(i), port));
-            testbed.sockets.add(listener, Role::Listener(i))?;
+
+        // The first listener picks a free port, and all others reuse it.
+        let mut shared_port = 0;
+        for id in 0..testbed.backends.len() {
+            let ip = server_ip(id);
+            let listener = listen_on(SocketAddrV4::new(ip, shared_port))?;
+            shared_port = port(&listener)?;
+
+            testbed.servers.push(SocketAddrV4::new(ip, shared_port));
+            testbed.sockets.add(listener, Role::Listener(id))?;
             testbed.black_holes.push(Vec::new());
         }
         Ok(testbed)
@@ -255,17 +292,19 @@ impl<'a> Testbed<'a> {
         let begin = self.wait(ready, stop)?;
         let now = || begin.elapsed().as_nanos() as Nanos;
         let window = self.params.window();
-        let schedule = self.params.fault_schedule.servers.iter().enumerate();
+
         let quantum_ns = self.params.context.ticks.quantum_ns;
-        self.timers.extend(
-            schedule.map(|(i, planned)| Reverse((planned.quantum * quantum_ns, Timer::Change(i)))),
-        );
-        let (mut next, mut measured_end) = (0, 0);
+        for (index, planned) in self.params.fault_schedule.servers.iter().enumerate() {
+            let due_ns = planned.quantum * quantum_ns;
+            self.timers.push(Reverse((due_ns, Timer::Change(index))));
+        }
+
+        let mut next = 0;
+        // One past the index of the last measured request that has been sent.
+        let mut measured_end = 0;
         while !stop.load(Relaxed) {
-            while let Some(request) = self
-                .requests
-                .get(next)
-                .filter(|request| request.at_ns <= now())
+            while let Some(request) = self.requests.get(next)
+                && request.at_ns <= now()
             {
                 if self.is_measured(next) {
                     self.run.send_lags_ns.push(now() - request.at_ns);
@@ -274,21 +313,23 @@ impl<'a> Testbed<'a> {
                 self.send(next)?;
                 next += 1;
             }
-            let has_ended = || {
-                (0..measured_end)
-                    .all(|number| self.in_flight[number].is_none() || !self.is_measured(number))
-            };
-            if now() >= self.params.limit_ns || now() >= window.end && has_ended() {
+
+            let is_complete = now() >= window.end && !self.has_measured_in_flight(measured_end);
+            if is_complete || now() >= self.params.limit_ns {
                 break;
             }
-            self.step(
-                now,
-                self.requests
-                    .get(next)
-                    .map_or(Nanos::MAX, |request| request.at_ns),
-            )?;
+
+            let next_request = self.requests.get(next);
+            let next_ns = next_request.map_or(Nanos::MAX, |request| request.at_ns);
+            self.step(now, next_ns)?;
         }
+
         Ok((self.finish(), begin))
+    }
+
+    /// Returns whether one of the first `count` requests is measured and still in flight.
+    fn has_measured_in_flight(&self, count: usize) -> bool {
+        (0..count).any(|number| self.in_flight[number].is_some() && self.is_measured(number))
     }
 
     /// Returns whether the request with this index counts in the result.
@@ -312,49 +353,40 @@ impl<'a> Testbed<'a> {
         self.run
     }
 
+    /// Sends the request with this index to its proxy, on an idle connection if there is one.
     fn send(&mut self, number: usize) -> io::Result<()> {
-        let Request {
-            at_ns,
-            node,
-            key,
-            is_idempotent,
-            ..
-        } = self.requests[number];
-        let node = node as usize % self.balancers.len();
+        let request = self.requests[number];
         if let Some(timeout_ns) = self.params.workload.attempts.timeout_ns {
+            let due_ns = request.at_ns + timeout_ns;
             self.timers
-                .push(Reverse((at_ns + timeout_ns, Timer::ClientTimeout(number))));
+                .push(Reverse((due_ns, Timer::ClientTimeout(number))));
         }
+
+        let node = request.node as usize % self.balancers.len();
         let role = Role::Client {
             node,
             request: Some(number),
         };
-        let idle = std::iter::from_fn(|| self.idle[node].pop());
-        let idle = idle
-            .into_iter()
-            .find(|token| self.sockets.get(*token).is_some());
-        let token = match idle {
+        let token = match self.reuse_idle_connection(node, role) {
             Some(token) => token,
             None => self.sockets.add(connect_to(self.balancers[node])?, role)?,
         };
-        if let Some(socket) = self.sockets.get(token) {
-            socket.role = role;
-        }
         self.in_flight[number] = Some(token);
-        // Without keys in the workload, give each request its own path so that hashing spreads
-        // them.
-        let key = if key == 0 { number as u64 } else { key };
-        let head = format!("/{key:x} HTTP/1.1\r\nHost: lbsim\r\nX-Lbsim: {number}\r\n");
-        let text = if is_idempotent {
-            format!("GET {head}\r\n")
-        } else {
-            format!(
-                "POST {head}Content-Length: {}\r\n\r\n{POST_BODY}",
-                POST_BODY.len()
-            )
-        };
+
+        let text = format_request(&request, number);
         self.sockets.write(token, text.as_bytes());
         Ok(())
+    }
+
+    /// Gives `role` to an idle connection to the proxy `node`. Discards connections that have closed.
+    fn reuse_idle_connection(&mut self, node: usize, role: Role) -> Option<Token> {
+        while let Some(token) = self.idle[node].pop() {
+            if let Some(socket) = self.sockets.get(token) {
+                socket.role = role;
+                return Some(token);
+            }
+        }
+        None
     }
 
     fn record_outcome(&mut self, number: usize, outcome: RequestOutcome, at_ns: Nanos) {
@@ -450,11 +482,13 @@ impl<'a> Testbed<'a> {
     /// Applies a fault or a recovery to server `id` and its sockets.
     fn change(&mut self, id: usize, change: ServerChange, at_ns: Nanos) -> io::Result<()> {
         self.backends[id].change(change);
+
         let is_listener = |role| role == Role::Listener(id);
-        let listener = |sockets: &mut Poller<Role>| {
+        let remove_listener = |sockets: &mut Poller<Role>| {
             let tokens = sockets.all(is_listener);
             tokens.into_iter().find_map(|token| sockets.remove(token))
         };
+
         match change {
             ServerChange::Crash(CrashMode::Exit) | ServerChange::Kill => {
                 let belongs_to_server = |role| {
@@ -466,12 +500,12 @@ impl<'a> Testbed<'a> {
                 }
             }
             ServerChange::Crash(CrashMode::Unreachable) => {
-                if let Some(listener) = listener(&mut self.sockets) {
+                if let Some(listener) = remove_listener(&mut self.sockets) {
                     self.black_holes[id] = black_hole(listener, self.servers[id])?;
                 }
             }
             ServerChange::Recover | ServerChange::Open | ServerChange::Join => {
-                drop(listener(&mut self.sockets));
+                drop(remove_listener(&mut self.sockets));
                 self.black_holes[id].clear();
                 self.sockets
                     .add(listen_on(self.servers[id])?, Role::Listener(id))?;
@@ -488,21 +522,17 @@ impl<'a> Testbed<'a> {
             return Ok(());
         };
         if let Role::Listener(id) = socket.role {
-            return self.sockets.accept(
-                token,
-                Role::Server {
-                    id,
-                    generation: self.backends[id].generation,
-                },
-            );
+            let generation = self.backends[id].generation;
+            return self.sockets.accept(token, Role::Server { id, generation });
         }
+
         let is_open = socket.exchange();
         while let Some(socket) = self.sockets.get(token)
             && let Some(head) = socket.head()
         {
             match socket.role {
                 Role::Server { id, generation } => {
-                    self.handle_request(token, (id, generation), &head, at_ns);
+                    self.handle_request(token, id, generation, &head, at_ns);
                 }
                 Role::Client {
                     node,
@@ -512,13 +542,7 @@ impl<'a> Testbed<'a> {
                         node,
                         request: None,
                     };
-                    let outcome = match head.split(' ').nth(1) {
-                        Some("200") => RequestOutcome::Ok,
-                        Some("502") => RequestOutcome::Lost,
-                        Some("503") => RequestOutcome::Refused,
-                        Some("504") => RequestOutcome::TimedOut,
-                        _ => RequestOutcome::Failed,
-                    };
+                    let outcome = parse_outcome(&head);
                     if outcome == RequestOutcome::Ok {
                         self.idle[node].push(token);
                     } else {
@@ -531,6 +555,7 @@ impl<'a> Testbed<'a> {
                 _ => {}
             }
         }
+
         if !is_open && let Some(socket) = self.sockets.get(token) {
             if let Role::Client {
                 request: Some(number),
@@ -549,33 +574,42 @@ impl<'a> Testbed<'a> {
     fn handle_request(
         &mut self,
         token: Token,
-        (id, generation): (usize, u32),
+        id: usize,
+        generation: u32,
         head: &str,
         at_ns: Nanos,
     ) {
+        // The label is the index of a request. Health checks have no label.
         let label = header(head, "x-lbsim");
-        if self.last_check.is_none() || id == 0 && label.is_none() {
+        let is_check_of_first_server = id == 0 && label.is_none();
+        if is_check_of_first_server || self.last_check.is_none() {
             self.last_check = Some(Instant::now());
         }
+
         let request = label.and_then(|label| {
             let number: usize = label.parse().ok()?;
             Some((number, *self.requests.get(number)?))
         });
-        let job = request.map_or(Job::Check, |(_, request)| {
-            request
-                .bad_response
-                .map_or(Job::Request(request.work), Job::BadRequest)
-        });
+        let job = match request {
+            Some((_, request)) => match request.bad_response {
+                Some(response) => Job::BadRequest(response),
+                None => Job::Request(request.work),
+            },
+            None => Job::Check,
+        };
+
         // A connection from before a hang stays open, but gets no response.
         let admission = if generation == self.backends[id].generation {
             self.backends[id].submit(token, job)
         } else {
             Admission::Accepted
         };
+
         if let Some((number, request)) = request {
             self.run.served += u64::from(self.params.window().contains(&request.at_ns));
             self.processed[number] += u32::from(admission != Admission::Full);
         }
+
         match admission.status() {
             Some(500) if self.style == ResponseStyle::NotFound => self.respond(token, 404),
             Some(status) => self.respond(token, status),
