@@ -19,33 +19,38 @@ pub fn bench(
     system: Option<CoreSystem>,
     units_per_s: f64,
 ) {
-    let warm_up = || {
-        let mut simulation = Simulation::new(scenario, 0, Options::default()).expect("no trace");
-        if let Some(system) = system {
-            stopwatch::attach(&mut simulation, &[system]);
-        }
-        advance_by(&mut simulation, scenario.warmup_ns);
-        simulation
-    };
     let created = Instant::now();
     let read_clock = |simulation: &Simulation| match system {
         Some(system) => stopwatch::read(simulation, system),
         None => created.elapsed(),
     };
+
     group.sampling_mode(SamplingMode::Flat);
     // The fleet is built on first use, so that a filter on the command line skips the warm-up.
     let mut simulation = None;
     group.bench_function(id, |bencher| {
-        let simulation = simulation.get_or_insert_with(warm_up);
+        let simulation = simulation.get_or_insert_with(|| warm_up(scenario, system));
         bencher.iter_custom(|units| {
             let requested_ns = units as f64 / units_per_s * 1e9;
             let before = read_clock(simulation);
             let simulated_ns = advance_by(simulation, requested_ns.ceil() as Nanos);
             let time = read_clock(simulation).saturating_sub(before);
+
             // A simulation advances by whole ticks, and so does more work than was requested.
-            time.mul_f64(units as f64 / (units_per_s * seconds(simulated_ns)))
+            let simulated_units = units_per_s * seconds(simulated_ns);
+            time.mul_f64(units as f64 / simulated_units)
         });
     });
+}
+
+/// Returns a simulation at the end of its warm-up, with a stopwatch on `system`.
+fn warm_up(scenario: &Scenario, system: Option<CoreSystem>) -> Simulation {
+    let mut simulation = Simulation::new(scenario, 0, Options::default()).expect("no trace");
+    if let Some(system) = system {
+        stopwatch::attach(&mut simulation, &[system]);
+    }
+    advance_by(&mut simulation, scenario.warmup_ns);
+    simulation
 }
 
 /// Simulates at least `span_ns`, and returns the time that was simulated.

@@ -19,45 +19,62 @@ const POLICIES: [&str; 2] = ["two_choices", "lowest_latency"];
 const GOSSIP_INTERVAL_NS: Nanos = 20 * MILLISECOND;
 
 pub fn run(criterion: &mut Criterion) {
-    let mut by_servers = |name, system, policies: &[&str], units_per_s: fn(&Scenario) -> f64| {
-        let mut group = curve_group(criterion, name);
-        for &policy in policies {
-            for servers in [1_000, 10_000, 100_000] {
-                let scenario = endless(Workload::Uniform, servers, 8, policy);
-                let (id, rate) = (BenchmarkId::new(policy, servers), units_per_s(&scenario));
-                fleet::bench(&mut group, id, &scenario, Some(system), rate);
-            }
-        }
-    };
     // Per heartbeat that is sent.
     by_servers(
+        criterion,
         "heartbeat_by_servers",
         CoreSystem::Heartbeat,
         &POLICIES[..1],
         |scenario| f64::from(scenario.server_count()) / seconds(scenario.heartbeat.interval_ns),
     );
+
     // Per heartbeat that is merged into a view.
     by_servers(
+        criterion,
         "merge_by_servers",
         CoreSystem::Merge,
         &POLICIES,
         Scenario::heartbeats_received_per_s,
     );
+
     // Per request, which is one selection and one response.
     by_servers(
+        criterion,
         "selection_by_servers",
         CoreSystem::Selection,
         &POLICIES,
         Scenario::arrivals_per_s,
     );
+
     // Per request that is served.
     by_servers(
+        criterion,
         "completion_by_servers",
         CoreSystem::Completion,
         &POLICIES[..1],
         Scenario::arrivals_per_s,
     );
+
     gossip_by_nodes(criterion);
+}
+
+/// The time of `system` per unit of its work, with 8 nodes and a growing number of servers.
+fn by_servers(
+    criterion: &mut Criterion,
+    name: &str,
+    system: CoreSystem,
+    policies: &[&str],
+    units_per_s: fn(&Scenario) -> f64,
+) {
+    let mut group = curve_group(criterion, name);
+    for &policy in policies {
+        for servers in [1_000, 10_000, 100_000] {
+            let scenario = endless(Workload::Uniform, servers, 8, policy);
+            let id = BenchmarkId::new(policy, servers);
+            let rate = units_per_s(&scenario);
+            fleet::bench(&mut group, id, &scenario, Some(system), rate);
+        }
+    }
 }
 
 /// The time per gossip round of one node. Each of 1,000 servers reports to one node or to three
@@ -89,6 +106,7 @@ fn gossip_by_nodes(criterion: &mut Criterion) {
                     },
                 });
             }
+
             let id = BenchmarkId::new(payload.word(), nodes);
             let rounds_per_s = f64::from(nodes) / seconds(GOSSIP_INTERVAL_NS);
             let system = Some(CoreSystem::Gossip);

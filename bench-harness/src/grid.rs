@@ -86,17 +86,19 @@ pub fn describe(parts: &[Defaults]) -> String {
         let values: Vec<String> = values.iter().map(u32::to_string).collect();
         values.join(",")
     };
-    let options = |part: &Defaults| {
-        format!(
+
+    let mut lines = Vec::new();
+    for part in parts {
+        lines.push(format!(
             "  --workloads {} --servers {} --nodes {}\n      --policies {} --threads {}",
             part.workload.name(),
             list(part.servers),
             list(part.nodes),
             part.policies.join(","),
             list(&part.threads),
-        )
-    };
-    parts.iter().map(options).collect::<Vec<_>>().join("\n")
+        ));
+    }
+    lines.join("\n")
 }
 
 /// Returns the given values of an axis, or else its defaults.

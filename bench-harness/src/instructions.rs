@@ -51,68 +51,88 @@ struct Record {
     target: String,
 }
 
-/// Runs `bench-harness instructions`.
-pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
-    let file = args.against.display();
-    let reader =
-        csv::Reader::from_path(&args.against).map_err(|error| format!("{file}: {error}"))?;
-    let mut records: Vec<Record> = reader.into_deserialize().collect::<Result<_, _>>()?;
-    let is_installed = Command::new("valgrind").arg("--version").output().is_ok();
-    if !is_installed || !args.record && records.iter().any(|record| record.target != TARGET) {
-        println!("skipped: valgrind is missing, or {file} has no row for {TARGET}");
-        return Ok(ExitCode::from(SKIPPED));
-    }
-    if !args.record && records.iter().any(|record| record.compiler != COMPILER) {
-        println!("The limits are wider, because {file} was not recorded with {COMPILER}.");
-    }
-    let mut has_risen = false;
-    for record in &mut records {
-        let Record {
-            servers,
-            nodes,
-            workload,
-            ..
-        } = *record;
-        let policy = record.policy.clone();
+impl Record {
+    /// Counts the instructions per request that this build needs for the row's configuration.
+    fn measure(&self) -> Result<f64, Failure> {
         let cell = GridCell {
-            servers,
-            nodes,
-            policy,
+            servers: self.servers,
+            nodes: self.nodes,
+            policy: self.policy.clone(),
             threads: 1,
-            workload,
+            workload: self.workload,
             requests: REQUESTS,
             times_systems: false,
         };
-        let count = cell.count_instructions_per_request()?;
-        let change = 100.0 * (count / record.instructions_per_request - 1.0);
-        let max_change = if record.compiler == COMPILER {
+        cell.count_instructions_per_request()
+    }
+
+    /// Prints how `count` compares with the recorded count, and returns whether it is within the limit.
+    fn report(&self, count: f64) -> bool {
+        let change = 100.0 * (count / self.instructions_per_request - 1.0);
+        let max_change = if self.compiler == COMPILER {
             MAX_INCREASE_PERCENT
         } else {
             MAX_INCREASE_OTHER_COMPILER_PERCENT
         };
         // The comparison is false for NaN, so an invalid record fails too.
         let is_within_limit = change <= max_change;
-        has_risen |= !is_within_limit;
+
+        let remark = if !is_within_limit {
+            ": TOO MANY"
+        } else if change < -max_change {
+            // A stale record would hide a later increase.
+            ": record it again"
+        } else {
+            ""
+        };
+        let Self {
+            servers,
+            nodes,
+            policy,
+            ..
+        } = self;
+        let workload = self.workload.name();
         println!(
-            "{}, {servers} servers, {nodes} load balancers, {}: {count:.1} instructions per request, \
-             {change:+.2}% (limit {max_change:+}%){}",
-            workload.name(),
-            record.policy,
-            match change {
-                _ if !is_within_limit => ": TOO MANY",
-                // A stale record would hide a later increase.
-                _ if change < -max_change => ": record it again",
-                _ => "",
-            },
+            "{workload}, {servers} servers, {nodes} load balancers, {policy}: {count:.1} instructions \
+             per request, {change:+.2}% (limit {max_change:+}%){remark}"
         );
-        record.instructions_per_request = count;
-        (record.compiler, record.target) = (COMPILER.to_owned(), TARGET.to_owned());
+        is_within_limit
     }
+}
+
+/// Runs `bench-harness instructions`.
+pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
+    let file = args.against.display();
+    let reader =
+        csv::Reader::from_path(&args.against).map_err(|error| format!("{file}: {error}"))?;
+    let mut records: Vec<Record> = reader.into_deserialize().collect::<Result<_, _>>()?;
+
+    let has_valgrind = Command::new("valgrind").arg("--version").output().is_ok();
+    let is_other_target = records.iter().any(|record| record.target != TARGET);
+    if !has_valgrind || (is_other_target && !args.record) {
+        println!("skipped: valgrind is missing, or {file} has no row for {TARGET}");
+        return Ok(ExitCode::from(SKIPPED));
+    }
+    if !args.record && records.iter().any(|record| record.compiler != COMPILER) {
+        println!("The limits are wider, because {file} was not recorded with {COMPILER}.");
+    }
+
+    let mut has_risen = false;
+    for record in &mut records {
+        let count = record.measure()?;
+        let is_within_limit = record.report(count);
+        has_risen |= !is_within_limit;
+
+        record.instructions_per_request = count;
+        COMPILER.clone_into(&mut record.compiler);
+        TARGET.clone_into(&mut record.target);
+    }
+
     if args.record {
         let mut writer = csv::Writer::from_path(&args.against)?;
-        records
-            .iter()
-            .try_for_each(|record| writer.serialize(record))?;
+        for record in &records {
+            writer.serialize(record)?;
+        }
         writer.flush()?;
     } else if has_risen {
         println!(

@@ -228,6 +228,7 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     let mut cells = without_idle_threads(&planned)?;
     let skipped = planned.iter().filter(|cell| !cells.contains(cell)).count();
     cells.extend(system_cells(&cells));
+
     let table_path = args.out.join(TABLE);
     check_replaceable(&table_path, "servers,nodes,")?;
     let machine = Machine::detect();
@@ -242,23 +243,45 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     let rows = table::rows(&trials);
     write_atomically(&table_path, |out| table::write(&rows, out))?;
     anstream::println!("{}", summary::table(&rows));
-    let complete = rows.iter().filter(|row| row.status == Status::Ok);
+
+    let complete = rows.iter().filter(|row| row.status == Status::Ok).count();
     println!(
-        "Measured {} of {} cells: {}",
-        complete.count(),
+        "Measured {complete} of {} cells: {}",
         rows.len(),
         table_path.display()
     );
+
     for (name, figure) in summary::figures(&rows) {
         let path = args.out.join(name);
         write_atomically(&path, |out| out.write_all(figure.as_bytes()))?;
         println!("Figure: {}", path.display());
     }
+
     if skipped > 0 {
         let cells = pluralize(skipped as u64, "cell");
         println!("Skipped {cells} with too little work for a second thread.");
     }
-    for trial in &trials {
+    print_unmeasured(&trials);
+    if let Some(warning) = describe_load(&trials, &args.out.join(JOURNAL_DIR)) {
+        eprintln!("warning: {warning}");
+    }
+    if let Some(warning) = describe_weak_host(&trials) {
+        eprintln!("warning: {warning}");
+    }
+
+    let has_failed = trials
+        .iter()
+        .any(|trial| matches!(trial.problem, Some(Problem::Failed(_))));
+    Ok(if has_failed {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
+}
+
+/// Says which cells and which limits of the host were not measured, and why.
+fn print_unmeasured(trials: &[Trial]) {
+    for trial in trials {
         if let Some(note) = trial.note() {
             println!("Not measured: {}: {note}", trial.cell);
         } else if trial.cell.threads > 1 && trial.host_limit().is_none() {
@@ -270,26 +293,13 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
             );
         }
     }
-    if trials
+
+    let lacks_memory = trials
         .iter()
-        .any(|trial| matches!(trial.problem, Some(Problem::TooLarge { .. })))
-    {
+        .any(|trial| matches!(trial.problem, Some(Problem::TooLarge { .. })));
+    if lacks_memory {
         println!("To measure larger cells, raise --memory-mb. Finished runs are reused.");
     }
-    if let Some(warning) = describe_load(&trials, &args.out.join(JOURNAL_DIR)) {
-        eprintln!("warning: {warning}");
-    }
-    if let Some(warning) = describe_weak_host(&trials) {
-        eprintln!("warning: {warning}");
-    }
-    let has_failed = trials
-        .iter()
-        .any(|trial| matches!(trial.problem, Some(Problem::Failed(_))));
-    Ok(if has_failed {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    })
 }
 
 /// Replaces each cell that the engine would run on one thread with the cell for one thread.
@@ -351,7 +361,10 @@ fn describe_weak_host(trials: &[Trial]) -> Option<String> {
 
 /// Gives each cell its earlier runs, and marks the cells that do not fit in memory.
 fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>, Failure> {
-    let limit_bytes = (u64::from(args.memory_mb) * 1_000_000).min(Executor::new(None).memory_bytes);
+    let allowed_bytes = u64::from(args.memory_mb) * 1_000_000;
+    let limit_bytes = allowed_bytes.min(Executor::new(None).memory_bytes);
+    let max_runs = args.repeats.unwrap_or(MAX_REPEATS) as usize;
+
     let mut trials = Vec::new();
     for cell in cells {
         let estimated_bytes = memory::estimate(&cell.scenario()?).total_bytes;
@@ -363,23 +376,25 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
             runs: Vec::new(),
             problem: None,
         };
+
         // The time budget does not apply to finished runs, so an earlier `--repeats` is not lost.
-        while trial.runs.len() < args.repeats.unwrap_or(MAX_REPEATS) as usize
+        while trial.runs.len() < max_runs
             && let Some(run) = store.earlier_runs.get(&store.next_key(&trial))
         {
             trial.runs.push(run.clone());
         }
-        if trial.runs.len() < trial.wanted_runs(args.repeats) && estimated_bytes > limit_bytes {
+
+        let needs_runs = trial.runs.len() < trial.wanted_runs(args.repeats);
+        if needs_runs && estimated_bytes > limit_bytes {
             trial.problem = Some(Problem::TooLarge { limit_bytes });
         }
         trials.push(trial);
     }
+
     let reused: u64 = trials.iter().map(|trial| trial.runs.len() as u64).sum();
     if reused > 0 {
-        let (runs, journal) = (
-            pluralize(reused, "finished run"),
-            args.out.join(JOURNAL_DIR),
-        );
+        let runs = pluralize(reused, "finished run");
+        let journal = args.out.join(JOURNAL_DIR);
         eprintln!(
             "Resuming with {runs}. To start over, delete {}.",
             journal.display()

@@ -33,17 +33,23 @@ pub fn table(rows: &[Row<'_>]) -> String {
     let policies = unique(rows.iter().map(|row| row.policy));
     let header = ["WORKLOAD", "SERVERS", "NODES", "THREADS"];
     let mut table = Table::new(header.iter().chain(&policies)).numbers(1..);
+
     for setup in unique(rows.iter().map(Setup::of)) {
-        let time = |policy: &&str| {
-            let is_cell = |row: &&Row<'_>| Setup::of(row) == setup && row.policy == *policy;
-            rows.iter()
-                .find(is_cell)
-                .map_or_else(String::new, format_time)
-        };
-        let sizes = [setup.servers, setup.nodes, setup.threads].map(|size| count(size.into()));
-        let labels = [setup.workload.name()].into_iter().chain(sizes);
-        table.push(labels.chain(policies.iter().map(time)));
+        let mut cells = vec![
+            setup.workload.name(),
+            count(setup.servers.into()),
+            count(setup.nodes.into()),
+            count(setup.threads.into()),
+        ];
+        for &policy in &policies {
+            let row = rows
+                .iter()
+                .find(|row| Setup::of(row) == setup && row.policy == policy);
+            cells.push(row.map(format_time).unwrap_or_default());
+        }
+        table.push(cells);
     }
+
     let legend = if rows.iter().any(|row| row.speedup.is_some()) {
         "\nIn parentheses: the speedup over one thread, of the limit that independent processes reach on this host"
     } else {
@@ -86,16 +92,20 @@ fn figure(
     locate: fn(&Row<'_>) -> (u32, String),
 ) -> Option<String> {
     let threads = rows.iter().map(|row| row.threads).min()?;
+
     let mut points = Vec::new();
     for row in rows.iter().filter(|row| row.threads == threads) {
+        let Some(y) = row.ns_per_request else {
+            continue;
+        };
         let (x, constant) = locate(row);
-        let is_neighbor = |other: &Row<'_>| {
+
+        // A curve needs a second point in the same plot.
+        let has_neighbor = rows.iter().any(|other| {
             let (other_x, other_constant) = locate(other);
             other.workload == row.workload && other_constant == constant && other_x != x
-        };
-        if let Some(y) = row.ns_per_request
-            && rows.iter().any(is_neighbor)
-        {
+        });
+        if has_neighbor {
             points.push(CurvePoint {
                 plot: format!("{}, {constant}", row.workload.name()),
                 line: row.policy,
@@ -104,6 +114,7 @@ fn figure(
             });
         }
     }
+
     let threads = pluralize(threads.into(), "thread");
     let curves = Curves {
         title: "Time to simulate a request",

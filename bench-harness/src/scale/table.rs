@@ -61,17 +61,21 @@ pub fn write(rows: &[Row<'_>], out: impl Write) -> io::Result<()> {
     table.flush()
 }
 
+/// Summarizes the runs of `trial`, which is one of `all` trials.
 fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
     let Trial { cell, runs, .. } = trial;
-    let times = || runs.iter().map(|run| run.ns_per_request);
     let ns_per_request = trial.lowest(|run| Some(run.ns_per_request));
-    let timed_cell = cell.with_system_times();
-    let timed = all.iter().find(|other| other.cell == timed_cell);
-    let system_ns = |time: fn(&Measurement) -> Option<f64>| timed?.lowest(time).map(round);
+    let slowest_ns = runs.iter().map(|run| run.ns_per_request).reduce(f64::max);
     let peak_memory_mb = runs
         .iter()
         .filter_map(|run| run.peak_memory_mb)
         .reduce(f64::max);
+
+    // The times of the systems come from a separate trial, which runs with stopwatches.
+    let timed_cell = cell.with_system_times();
+    let timed = all.iter().find(|other| other.cell == timed_cell);
+    let system_ns = |time: fn(&Measurement) -> Option<f64>| timed?.lowest(time).map(round);
+
     Row {
         servers: cell.servers,
         nodes: cell.nodes,
@@ -87,7 +91,7 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
         requests: runs.first().map(|run| run.requests),
         ns_per_request: ns_per_request.map(round),
         ns_per_request_median: trial.median(|run| Some(run.ns_per_request)).map(round),
-        ns_per_request_max: times().reduce(f64::max).map(round),
+        ns_per_request_max: slowest_ns.map(round),
         requests_per_s: ns_per_request.map(|ns| (1e9 / ns).round()),
         speedup: trial.median(|run| Some(run.speedup?.factor)).map(round),
         speedup_limit: trial.host_limit().map(round),

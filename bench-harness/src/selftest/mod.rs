@@ -5,14 +5,14 @@ mod screen;
 
 use std::fs;
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
 use bench_harness::validate::coverage::{self, Coverage};
 use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::record::{TargetResult, read, write};
-use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
+use bench_harness::validate::table::{Case, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_report::error::test_exit_code;
 use lbsim_report::json::versioned_line;
@@ -87,10 +87,8 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
         Some(_) => Vec::new(),
     };
     if cases.is_empty() && fleets.is_empty() {
-        let (only, tables) = (
-            args.only.as_deref().unwrap_or_default(),
-            table_names().join(", "),
-        );
+        let only = args.only.as_deref().unwrap_or_default();
+        let tables = table_names().join(", ");
         return Err(UserError::new(format!("--only {only} matches no case"))
             .with_help(format!(
                 "the groups are {tables}, {}. --quick has only some cases of each",
@@ -98,14 +96,18 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
             ))
             .into());
     }
-    let binary = digest(&fs::read(std::env::current_exe()?)?);
+
+    // Saved results are reused only if this label is the same.
+    let binary_digest = digest(&fs::read(std::env::current_exe()?)?);
+    let short_digest = &binary_digest[..12];
     let max_events = args.max_events();
-    let measured_by = format!("{} seed {} events {max_events}", &binary[..12], args.seed);
+    let measured_by = format!("{short_digest} seed {} events {max_events}", args.seed);
     let settings = ValidationSettings {
         seed: args.seed,
         max_events,
         measured_by: &measured_by,
     };
+
     let (cases, too_long): (Vec<Case>, Vec<Case>) =
         cases.into_iter().partition(|case| settings.allows(case));
     let not_run = too_long.iter().map(|case| case.targets.len()).sum();
@@ -114,10 +116,9 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
         .into_iter()
         .map(|fleet| fleet.measure(args.seed))
         .collect();
-    show(
-        args,
-        &Selftest::new(&checks, not_run, &coverage, args.needs_all()),
-    )
+
+    let selftest = Selftest::new(&checks, not_run, &coverage, args.needs_all());
+    show(args, &selftest)
 }
 
 /// Runs the cases in parallel and returns their results in order. Each case is saved when it
@@ -127,21 +128,18 @@ fn measure(
     settings: &ValidationSettings<'_>,
     cases: &[Case],
 ) -> Result<Vec<TargetResult>, Failure> {
-    // Reuse the results of an interrupted run of the same binary with the same options.
     if let Some(out) = &args.out {
         fs::create_dir_all(out)?;
     }
     let file = args.out.as_ref().map(|out| out.join("validation.csv"));
-    let old = file.as_ref().filter(|file| file.exists());
-    let mut earlier = old.map_or(Ok(Vec::new()), |file| read(file))?;
-    earlier.retain(|result| result.measured_by == settings.measured_by);
-    let result = |target: &KnownValue| {
-        let is_match = |r: &&TargetResult| r.case == target.case && r.metric == target.column;
-        earlier.iter().find(is_match).cloned()
+
+    // Reuse the results of an interrupted run of the same binary with the same options.
+    let results_by_case = match &file {
+        Some(file) if file.exists() => load_finished(file, settings.measured_by, cases)?,
+        _ => vec![None; cases.len()],
     };
-    let done: Vec<Option<Vec<TargetResult>>> = cases
-        .iter()
-        .map(|case| case.targets.iter().map(result).collect())
+    let pending: Vec<usize> = (0..cases.len())
+        .filter(|&index| results_by_case[index].is_none())
         .collect();
 
     let bar = if args.quiet {
@@ -151,26 +149,50 @@ fn measure(
     };
     let style = ProgressStyle::with_template("{bar:30} {pos} of {len} cases, {eta} left  {msg}");
     bar.set_style(style.expect("a template"));
-    let pending: Vec<usize> = (0..cases.len())
-        .filter(|&index| done[index].is_none())
-        .collect();
     bar.inc((cases.len() - pending.len()) as u64);
-    let done = Mutex::new(done);
-    let run_case = |index: usize| -> Result<(), Failure> {
-        bar.set_message(cases[index].name.clone());
-        let results = settings.run(&cases[index]);
-        let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
-        done[index] = Some(results);
-        bar.inc(1);
-        if let Some(file) = &file {
-            write(file, done.iter().flatten().flatten())?;
-        }
-        Ok(())
-    };
-    pending.into_par_iter().try_for_each(run_case)?;
+
+    let shared = Mutex::new(results_by_case);
+    pending
+        .into_par_iter()
+        .try_for_each(|index| -> Result<(), Failure> {
+            bar.set_message(cases[index].name.clone());
+            let results = settings.run(&cases[index]);
+
+            let mut results_by_case = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            results_by_case[index] = Some(results);
+            bar.inc(1);
+            if let Some(file) = &file {
+                write(file, results_by_case.iter().flatten().flatten())?;
+            }
+            Ok(())
+        })?;
     bar.finish_and_clear();
-    let done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    Ok(done.into_iter().flatten().flatten().collect())
+
+    let results_by_case = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
+    Ok(results_by_case.into_iter().flatten().flatten().collect())
+}
+
+/// Reads the results with the label `measured_by` from `file`. Returns one entry per case, which is
+/// `None` unless the file has a result for every target of that case.
+fn load_finished(
+    file: &Path,
+    measured_by: &str,
+    cases: &[Case],
+) -> Result<Vec<Option<Vec<TargetResult>>>, Failure> {
+    let mut saved = read(file)?;
+    saved.retain(|result| result.measured_by == measured_by);
+
+    let mut results_by_case = Vec::new();
+    for case in cases {
+        let results = case.targets.iter().map(|target| {
+            saved
+                .iter()
+                .find(|result| result.case == target.case && result.metric == target.column)
+                .cloned()
+        });
+        results_by_case.push(results.collect());
+    }
+    Ok(results_by_case)
 }
 
 /// Prints the results and returns the exit code.

@@ -44,21 +44,26 @@ impl<'a> Selftest<'a> {
         };
         let inconclusive = count(Agreement::TooWide);
         let conclusive = checks.len() - inconclusive;
-        let first_misses = checks
-            .iter()
-            .filter(|check| check.first == Agreement::Miss)
-            .count();
-        let first_misses_allowed = misses_allowed(conclusive);
         let required = if needs_all {
             checks.len() + not_run
         } else {
             conclusive
         };
+
+        let first_misses = checks
+            .iter()
+            .filter(|check| check.first == Agreement::Miss)
+            .count();
+        let first_misses_allowed = misses_allowed(conclusive);
+
+        let has_checks = required + coverage.len() > 0;
+        let passed = has_checks
+            && count(Agreement::Pass) == required
+            && coverage.iter().all(Coverage::passes)
+            && first_misses <= first_misses_allowed;
+
         Self {
-            passed: required + coverage.len() > 0
-                && count(Agreement::Pass) == required
-                && coverage.iter().all(Coverage::passes)
-                && first_misses <= first_misses_allowed,
+            passed,
             required,
             first_misses,
             first_misses_allowed,

@@ -13,15 +13,20 @@ use super::record::Selftest;
 /// Lists the checks, or only the failed ones, and then the overall result. The result comes last
 /// because the list is longer than a screen.
 pub fn screen(selftest: &Selftest<'_>, only_failures: bool) -> String {
-    let is_listed = |check: &&TargetResult| !only_failures || check.verdict != Agreement::Pass;
-    let listed: Vec<&TargetResult> = selftest.checks.iter().filter(is_listed).collect();
+    let listed: Vec<&TargetResult> = selftest
+        .checks
+        .iter()
+        .filter(|check| !only_failures || check.verdict != Agreement::Pass)
+        .collect();
     let table = if listed.is_empty() {
         String::new()
     } else {
         table(&listed)
     };
-    let fleets = selftest.coverage.iter();
-    let fleets: Vec<&Coverage> = fleets
+
+    let fleets: Vec<&Coverage> = selftest
+        .coverage
+        .iter()
         .filter(|fleet| !only_failures || !fleet.passes())
         .collect();
     format!("{table}{}{}", coverage_table(&fleets), summary(selftest))
@@ -31,6 +36,7 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
     if fleets.is_empty() {
         return String::new();
     }
+
     let header = ["FLEET AND METRIC", "COVERED", "MARKED", "EITHER"];
     let mut table = Table::new(header).numbers(1..4);
     for coverage in fleets {
@@ -47,12 +53,19 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
             fleet.warmup_s
         );
         table.push_line(&title);
-        for (i, metric) in ["  mean", "  p99"].into_iter().enumerate() {
-            let [covered, marked, either] =
-                [coverage.covered[i], coverage.marked, coverage.right[i]].map(percentage);
-            table.push([metric.to_owned(), covered, marked, either]);
-        }
+
+        let [mean_covered, p99_covered] = coverage.covered.map(percentage);
+        let [mean_either, p99_either] = coverage.right.map(percentage);
+        let marked = percentage(coverage.marked);
+        table.push([
+            "  mean".to_owned(),
+            mean_covered,
+            marked.clone(),
+            mean_either,
+        ]);
+        table.push(["  p99".to_owned(), p99_covered, marked, p99_either]);
     }
+
     let legend = "COVERED is the share of seeds whose 95% interval contains the exact latency.\n\
                   MARKED is the share whose runs are marked as too short.";
     format!("{table}{}\n\n", style::dim(legend))
@@ -76,6 +89,7 @@ fn table(checks: &[&TargetResult]) -> String {
         "STATUS",
     ];
     let mut table = Table::new(header).numbers(1..5);
+
     for case in checks.chunk_by(|a, b| a.case == b.case) {
         table.push_line(&case[0].case);
         for check in case {
@@ -94,6 +108,7 @@ fn table(checks: &[&TargetResult]) -> String {
             ]);
         }
     }
+
     let legend = format!(
         "Expected values come from queueing theory and published results.\n\
          ± is the {} confidence interval of the simulated value.",
@@ -113,35 +128,37 @@ fn status(check: &TargetResult) -> String {
 }
 
 fn summary(selftest: &Selftest<'_>) -> Facts {
-    let checks = selftest.checks.iter();
-    let passed = checks
-        .clone()
-        .filter(|check| check.verdict == Agreement::Pass);
-    let repeated = checks.filter(|check| check.round > 1).count();
+    let Selftest {
+        checks, coverage, ..
+    } = selftest;
+    let passed_checks = checks
+        .iter()
+        .filter(|check| check.verdict == Agreement::Pass)
+        .count();
+    let passed_fleets = coverage.iter().filter(|fleet| fleet.passes()).count();
+
     let status = outcome(selftest.passed);
-    let passed = passed.count()
-        + selftest
-            .coverage
-            .iter()
-            .filter(|fleet| fleet.passes())
-            .count();
-    let total = selftest.required + selftest.coverage.len();
-    let [passed, total] = [passed, total].map(|n| count(n as f64));
+    let passed = count((passed_checks + passed_fleets) as f64);
+    let total = count((selftest.required + coverage.len()) as f64);
     let result = format!("{status}: {passed} of {total} simulated values match the expected ones");
     let mut facts = Facts::new().row("Result", result);
+
     if selftest.inconclusive + selftest.not_run > 0 {
-        let [inconclusive, not_run] =
-            [selftest.inconclusive, selftest.not_run].map(|n| count(n as f64));
+        let inconclusive = count(selftest.inconclusive as f64);
+        let not_run = count(selftest.not_run as f64);
         let counts = format!(
             "{inconclusive} inconclusive: the confidence interval is too wide\n\
              {not_run} not run: they take too long"
         );
-        facts = if selftest.required < selftest.checks.len() + selftest.not_run {
+        let are_optional = selftest.required < checks.len() + selftest.not_run;
+        facts = if are_optional {
             facts.row("Left out", counts + "\n--long allows longer runs.")
         } else {
             facts.row("Failed", counts)
         };
     }
+
+    let repeated = checks.iter().filter(|check| check.round > 1).count();
     if repeated == 0 {
         return facts;
     }

@@ -2,13 +2,14 @@
 
 use lbsim_runner::digest::digest;
 use rayon::prelude::*;
+use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::util::rng::mix;
 
 use super::invariants;
 use super::record::TargetResult;
 use super::rule::{Agreement, REPLICATIONS};
-use super::table::{Case, KnownValue};
+use super::table::Case;
 use super::template::RunView;
 
 /// The measurement is longer than the pilot run suggests by this factor, because the pilot run
@@ -126,44 +127,30 @@ impl ValidationSettings<'_> {
     /// Runs all replications with the given window and judges each target. Round 0 is the pilot
     /// run.
     fn measure(&self, case: &Case, window: f64, round: u64) -> Vec<TargetResult> {
-        // Every case and round has its own seed, so that misses are independent.
-        let name = &digest(case.name.as_bytes())[..16];
-        let name = u64::from_str_radix(name, 16).expect("hexadecimal digits");
-        let seed = mix(mix(self.seed ^ name).wrapping_add(round)) >> 1;
+        let seed = self.seed_of(case, round);
+
+        // A long replication is simulated as several shorter runs, whose values are averaged.
         let parts = (window / case.template.max_part).ceil().max(1.0) as u32;
-        let scenario = case
-            .template
-            .scenario(&case.name, window / f64::from(parts), seed);
-        let run_part = |replication| {
-            let mut scenario = scenario.clone();
-            let crashes = case.template.draw_crashes(&scenario, replication);
-            scenario.faults.extend(crashes);
-            let simulation = Simulation::new(&scenario, replication, Options::default());
-            let mut simulation = simulation.expect("no trace to read");
-            while simulation.advance().expect("no trace to read") {}
-            let run = RunView {
-                scenario: &scenario,
-                result: &simulation.finish(),
-            };
-            invariants::check(&case.name, &run);
-            let measured =
-                |target: &KnownValue| (target.measure)(&run, target.parameter) / target.divisor;
-            case.targets.iter().map(measured).collect()
-        };
-        let values: Vec<Vec<f64>> = (0..REPLICATIONS * parts)
+        let part_window = window / f64::from(parts);
+        let scenario = case.template.scenario(&case.name, part_window, seed);
+        let values_by_run: Vec<Vec<f64>> = (0..REPLICATIONS * parts)
             .into_par_iter()
-            .map(run_part)
+            .map(|run| measure_targets(case, scenario.clone(), run))
             .collect();
-        let results = case.targets.iter().enumerate().map(|(index, target)| {
-            let mean = |runs: &[Vec<f64>]| {
-                runs.iter().map(|run| run[index]).sum::<f64>() / f64::from(parts)
-            };
-            let values: Vec<f64> = values.chunks(parts as usize).map(mean).collect();
+
+        let mut results = Vec::new();
+        for (index, target) in case.targets.iter().enumerate() {
+            let mut means = Vec::new();
+            for runs in values_by_run.chunks(parts as usize) {
+                let sum: f64 = runs.iter().map(|values| values[index]).sum();
+                means.push(sum / f64::from(parts));
+            }
             let judgment =
                 target
                     .rule
-                    .judge(target.value, target.standard_error, target.range, &values);
-            TargetResult {
+                    .judge(target.value, target.standard_error, target.range, &means);
+
+            results.push(TargetResult {
                 case: target.case.clone(),
                 table: case.table.to_owned(),
                 metric: target.column.to_owned(),
@@ -180,10 +167,38 @@ impl ValidationSettings<'_> {
                 first: judgment.verdict,
                 verdict: judgment.verdict,
                 measured_by: self.measured_by.to_owned(),
-            }
-        });
-        results.collect()
+            });
+        }
+        results
     }
+
+    /// Returns a separate seed for every case and round, so that misses are independent.
+    fn seed_of(&self, case: &Case, round: u64) -> u64 {
+        let hex_digits = &digest(case.name.as_bytes())[..16];
+        let name_hash = u64::from_str_radix(hex_digits, 16).expect("hexadecimal digits");
+        // The shift makes the seed fit into a TOML integer, which is signed.
+        mix(mix(self.seed ^ name_hash).wrapping_add(round)) >> 1
+    }
+}
+
+/// Simulates one run of `case`, checks the invariants, and returns the value of each target.
+fn measure_targets(case: &Case, mut scenario: Scenario, replication: u32) -> Vec<f64> {
+    let crashes = case.template.draw_crashes(&scenario, replication);
+    scenario.faults.extend(crashes);
+
+    let mut simulation =
+        Simulation::new(&scenario, replication, Options::default()).expect("no trace to read");
+    while simulation.advance().expect("no trace to read") {}
+    let run = RunView {
+        scenario: &scenario,
+        result: &simulation.finish(),
+    };
+    invariants::check(&case.name, &run);
+
+    case.targets
+        .iter()
+        .map(|target| (target.measure)(&run, target.parameter) / target.divisor)
+        .collect()
 }
 
 /// Returns the factor by which a repeat must be longer, or `None` if the target is not repeated.

@@ -6,65 +6,71 @@ use super::template::RunView;
 
 /// Panics if a run of the case `name` violates an invariant.
 pub fn check(name: &str, run: &RunView<'_>) {
-    let (scenario, result) = (run.scenario, run.result);
-    let (mut total, mut measured) = (Counts::default(), Counts::default());
+    let RunView { scenario, result } = *run;
+    let require = |holds: bool, rule: &str| assert!(holds, "not true in {name}: {rule}");
+
+    let mut total = Counts::default();
+    let mut measured = Counts::default();
     for node in &result.nodes {
         total.add(&node.total);
         measured.add(&node.measured);
     }
+    require(total == result.total, "load balancers have all requests");
+    require(
+        measured == result.measured,
+        "load balancers have all measured requests",
+    );
+
     let responses = result.measured.with_latency();
-    // A histogram bucket is narrower than 0.1% of its value.
+    require(
+        result.latency.count() == responses,
+        "the histogram has all latencies",
+    );
+
     let exact_ns = result.latency_sum_ns as f64 / responses as f64;
     let error_ns = (result.latency.to_hdr().mean() - exact_ns).abs();
+    // A histogram bucket is narrower than 0.1% of its value.
     let is_mean_near = responses == 0 || error_ns <= 1e-3 * exact_ns + 1.0;
-    let busy_ns: u128 = result.servers.iter().map(|server| server.busy_ns).sum();
-    let window = scenario.window();
-    let window_ns = u128::from(window.end - window.start);
-    let slots = scenario
+    require(is_mean_near, "the histogram has the mean latency");
+
+    require(
+        result.waited <= result.served,
+        "requests that waited were served",
+    );
+    require(
+        (result.waited == 0) == (result.wait_sum_ns == 0),
+        "requests that waited have a wait",
+    );
+
+    let slots_by_server: Vec<u128> = scenario
         .servers
         .iter()
-        .flat_map(|group| (0..group.count).map(|_| u128::from(group.concurrency)));
-    let all_slots: u128 = slots.clone().sum();
+        .flat_map(|group| (0..group.count).map(|_| u128::from(group.concurrency)))
+        .collect();
+    let all_slots: u128 = slots_by_server.iter().sum();
+    let window = scenario.window();
+
+    let busy_ns: u128 = result.servers.iter().map(|server| server.busy_ns).sum();
     // Attempts that arrived in the window may be served after it.
     let later_ns = all_slots * u128::from(result.end_ns - window.end);
     // Allow 1 ns per request, because processor sharing rounds service times to whole nanoseconds.
     let max_service_ns = busy_ns + u128::from(result.served) + later_ns;
-    let mut servers = result.servers.iter().zip(slots);
-    for (holds, rule) in [
-        (total == result.total, "load balancers have all requests"),
-        (
-            measured == result.measured,
-            "load balancers have all measured requests",
-        ),
-        (
-            result.latency.count() == responses,
-            "the histogram has all latencies",
-        ),
-        (is_mean_near, "the histogram has the mean latency"),
-        (
-            result.waited <= result.served,
-            "requests that waited were served",
-        ),
-        (
-            (result.waited == 0) == (result.wait_sum_ns == 0),
-            "requests that waited have a wait",
-        ),
-        (
-            result.service_sum_ns <= max_service_ns,
-            "servers are busy while they serve",
-        ),
-        (
-            servers.all(|(server, slots)| server.busy_ns <= slots * window_ns),
+    require(
+        result.service_sum_ns <= max_service_ns,
+        "servers are busy while they serve",
+    );
+
+    let window_ns = u128::from(window.end - window.start);
+    for (server, slots) in result.servers.iter().zip(slots_by_server) {
+        require(
+            server.busy_ns <= slots * window_ns,
             "the concurrency limits the busy time",
-        ),
-        (
-            result
-                .series
-                .iter()
-                .all(|bin| u128::from(bin.active) <= all_slots),
+        );
+    }
+    for bin in &result.series {
+        require(
+            u128::from(bin.active) <= all_slots,
             "the concurrency limits the load",
-        ),
-    ] {
-        assert!(holds, "not true in {name}: {rule}");
+        );
     }
 }

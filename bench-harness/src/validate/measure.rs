@@ -259,27 +259,31 @@ fn mean_of_rounds(run: &RunView<'_>, value: impl Fn(f64) -> f64) -> f64 {
 /// The fraction follows from the mean age of the views. A view that has the heartbeat is as old as
 /// the heartbeat, and any other view is older by one heartbeat interval.
 fn informed_after(run: &RunView<'_>, round: f64) -> f64 {
-    let (nodes, servers) = (
-        run.result.nodes.len() as f64,
-        run.result.servers.len() as u64,
-    );
+    let nodes = run.result.nodes.len() as f64;
+    let servers = run.result.servers.len() as u64;
     let sample_ns = u128::from(run.scenario.engine.sample_interval_ns);
     let interval_ns = u128::from(run.scenario.heartbeat.interval_ns);
-    let first = u128::from(run.scenario.warmup_ns) / sample_ns;
+    let warmup_bins = u128::from(run.scenario.warmup_ns) / sample_ns;
+
     let mut shares = Vec::new();
     for (index, bin) in run.bins().iter().enumerate() {
-        let age_ns = (first + index as u128 + 1) * sample_ns % interval_ns;
+        let sampled_at_ns = (warmup_bins + index as u128 + 1) * sample_ns;
+        let age_ns = sampled_at_ns % interval_ns;
         if age_ns != round as u128 * sample_ns {
             continue;
         }
+
         let samples = u128::from(bin.view_samples);
-        let stale = (bin.view_age_sum_ns - samples * age_ns) / interval_ns;
+        let stale_views = (bin.view_age_sum_ns - samples * age_ns) / interval_ns;
         // Every `stride`-th view is sampled, starting with the first. The first views received the
         // heartbeats directly.
         let stride = (nodes * servers as f64 / samples as f64).ceil() as u64;
-        let direct = u128::from(servers.div_ceil(stride));
-        let others = (samples as f64 - (stale + direct) as f64) / (samples - direct) as f64;
-        shares.push((1.0 + (nodes - 1.0) * others) / nodes);
+        let direct_views = u128::from(servers.div_ceil(stride));
+
+        // One load balancer has each heartbeat from the start, and the others depend on gossip.
+        let informed_by_gossip = samples as f64 - (stale_views + direct_views) as f64;
+        let share_of_others = informed_by_gossip / (samples - direct_views) as f64;
+        shares.push((1.0 + (nodes - 1.0) * share_of_others) / nodes);
     }
     mean(&shares)
 }

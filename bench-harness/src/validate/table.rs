@@ -235,23 +235,29 @@ impl Row {
         if table_template.is_none() && (self.cells.contains_key(name) || self.is_way(name)) {
             return self.cell(name).to_owned();
         }
-        let text = table_template.or_else(|| TABLES.common.get(name));
-        match text.unwrap_or_else(|| panic!("{}: no `{name}`", self.table.name)) {
+
+        let Some(template) = table_template.or_else(|| TABLES.common.get(name)) else {
+            panic!("{}: no `{name}`", self.table.name);
+        };
+        match template {
             Template::Number(number) => number.to_string(),
             Template::Plain(text) => self.expand(text),
             Template::Copies { copies, text } => {
-                let copy = |i: u32| {
+                let mut expanded = String::new();
+                for i in 1..=self.number(copies) as u32 {
                     let mut row = self.clone();
                     row.cells.insert("i".to_owned(), i.to_string());
-                    row.expand(text)
-                };
-                (1..=self.number(copies) as u32).map(copy).collect()
+                    expanded += &row.expand(text);
+                }
+                expanded
             }
             Template::ByCell(columns) => {
                 let (column, texts) = columns.first_key_value().expect("a column");
                 let cell = self.cell(column);
-                let text = texts.get(cell).or_else(|| texts.get("else"));
-                self.expand(text.unwrap_or_else(|| panic!("no `{name}` for {column} = `{cell}`")))
+                let Some(text) = texts.get(cell).or_else(|| texts.get("else")) else {
+                    panic!("no `{name}` for {column} = `{cell}`");
+                };
+                self.expand(text)
             }
         }
     }

@@ -92,14 +92,17 @@ impl ScenarioTemplate {
         if self.mean_up.is_infinite() {
             return crashes;
         }
+
+        let down_share = self.mean_down / (self.mean_up + self.mean_down);
         for server in 0..scenario.server_count() {
             let mut rng = stream(scenario.seed, replication, Purpose::FaultTargets, server);
             // The schedule starts in its steady state, because the counts of a server include the warm-up.
-            let starts_down = rng.random_bool(self.mean_down / (self.mean_up + self.mean_down));
-            let mut draw_ns = |mean: f64| {
-                let services = -mean * libm::log(1.0 - rng.random::<f64>());
-                ((services * SERVICE_NS as f64) as Nanos).max(self.quantum_ns)
+            let starts_down = rng.random_bool(down_share);
+            let mut draw_ns = |mean_service_times: f64| {
+                let service_times = -mean_service_times * libm::log(1.0 - rng.random::<f64>());
+                ((service_times * SERVICE_NS as f64) as Nanos).max(self.quantum_ns)
             };
+
             let mut at_ns = if starts_down {
                 0
             } else {
