@@ -123,10 +123,10 @@ pub fn is_installed(tool: &str) -> bool {
 /// A failed installation is reported and is not an error: the steps that need the tool are skipped.
 pub fn install_missing<'t>(tools: impl Iterator<Item = &'t String>) {
     let mut missing: BTreeMap<Source, Vec<&str>> = BTreeMap::new();
-    for (source, package) in tools
-        .filter(|tool| !is_installed(tool))
-        .filter_map(|tool| source_and_package(tool))
-    {
+    for tool in tools.filter(|tool| !is_installed(tool)) {
+        let Some((source, package)) = source_and_package(tool) else {
+            continue;
+        };
         let packages = missing.entry(source).or_default();
         if !packages.contains(&package) {
             packages.push(package);
@@ -135,10 +135,12 @@ pub fn install_missing<'t>(tools: impl Iterator<Item = &'t String>) {
     if missing.is_empty() {
         return;
     }
+
     println!("These tools are missing and will be installed:");
     for (source, packages) in &missing {
         println!("  {}: {}", source.destination(), packages.join(", "));
     }
+
     for (source, packages) in &missing {
         let command = source.install_command(&packages.join(" "));
         println!("$ {command}");

@@ -50,44 +50,54 @@ fn main() -> Result<()> {
         fs::remove_dir_all(site)?;
     }
     fs::create_dir_all(site)?;
+
     match mode.as_deref() {
         None => build_wasm(root, site, false)?,
         Some("test") => build_wasm(root, site, true)?,
         Some("docs") => {}
         Some(other) => return Err(format!("expected `test` or `docs`, found `{other}`").into()),
     }
-    for path in files(
-        root,
-        &[
-            "crates/lbsim-report/src/html/player",
-            "crates/lbsim-web/src/assets",
-            "xtask/site",
-        ],
-        ["css", "js"],
-    )? {
-        fs::copy(
-            root.join(&path),
-            site.join(path.file_name().expect("a file")),
-        )?;
-    }
-    let page = fs::read_to_string(root.join("crates/lbsim-web/src/assets/page.html"))?;
-    // Link previews need the image's absolute URL, which only the publisher of the site knows.
-    let site_url = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
-    let head = LINK_PREVIEW.replace("ADDRESS", &site_url.unwrap_or_default()) + SECURITY_POLICY;
-    let page = page
-        .replace("<script src=\"state.js\">", ENGINE_SCRIPTS)
-        .replace("<title>", &head);
-    fs::write(site.join("index.html"), page)?;
-    Pages {
+    copy_assets(root, site)?;
+    write_index(root, site)?;
+
+    let pages = Pages {
         root,
         site,
         paths: page_sources(root)?,
-    }
-    .write()?;
+    };
+    pages.write()?;
+
     println!(
         "Wrote {}. Serve it with any static web server.",
         site.display()
     );
+    Ok(())
+}
+
+/// Copies the style sheets and scripts to the top level of the site.
+fn copy_assets(root: &Path, site: &Path) -> Result<()> {
+    let folders = [
+        "crates/lbsim-report/src/html/player",
+        "crates/lbsim-web/src/assets",
+        "xtask/site",
+    ];
+    for path in files(root, &folders, ["css", "js"])? {
+        let name = path.file_name().expect("a file");
+        fs::copy(root.join(&path), site.join(name))?;
+    }
+    Ok(())
+}
+
+/// Writes the page of the web UI, with the scripts that run the engine in the browser.
+fn write_index(root: &Path, site: &Path) -> Result<()> {
+    // Link previews need the image's absolute URL, which only the publisher of the site knows.
+    let site_url = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
+    let head = LINK_PREVIEW.replace("ADDRESS", &site_url.unwrap_or_default()) + SECURITY_POLICY;
+
+    let page = fs::read_to_string(root.join("crates/lbsim-web/src/assets/page.html"))?
+        .replace("<script src=\"state.js\">", ENGINE_SCRIPTS)
+        .replace("<title>", &head);
+    fs::write(site.join("index.html"), page)?;
     Ok(())
 }
 
@@ -109,6 +119,7 @@ fn build_wasm(root: &Path, site: &Path, is_test: bool) -> Result<()> {
         root,
         &format!("cargo build --locked --profile {profile} --package lbsim-web --target {TARGET}"),
     )?;
+
     let level = if is_test { "0" } else { "9e" };
     // `pb=0` because WebAssembly code is not aligned.
     let method = format!("--lzma2=preset={level},pb=0,lc=4");
@@ -120,18 +131,24 @@ fn build_wasm(root: &Path, site: &Path, is_test: bool) -> Result<()> {
             wasm.display()
         ),
     )?;
+
     let compressed = wasm.with_extension("wasm.xz");
     println!(
         "The compressed WebAssembly module has {} bytes.",
         compressed.metadata()?.len()
     );
     fs::rename(compressed, site.join("lbsim.wasm.xz"))?;
-    run(&target, &format!("npm pack --silent {XZ_PACKAGE}"))?;
+
+    fetch_decompressor(&target, site)
+}
+
+/// Downloads the xz decompressor from npm into `target`, and moves its script to the site.
+fn fetch_decompressor(target: &Path, site: &Path) -> Result<()> {
+    run(target, &format!("npm pack --silent {XZ_PACKAGE}"))?;
+
+    let archive = XZ_PACKAGE.replace('@', "-");
     let file = "package/dist/package/xz-decompress.min.js";
-    run(
-        &target,
-        &format!("tar xzf {}.tgz {file}", XZ_PACKAGE.replace('@', "-")),
-    )?;
+    run(target, &format!("tar xzf {archive}.tgz {file}"))?;
     fs::rename(target.join(file), site.join("xz.js"))?;
     Ok(())
 }
@@ -232,10 +249,13 @@ impl Pages<'_> {
         let mut events: Vec<Event> = Parser::new(summary).collect();
         // As in mdBook, a heading at the very top is the file's title and is not shown.
         if let Some(Event::Start(Tag::Heading { .. })) = events.first() {
-            let is_end = |event: &Event| matches!(event, Event::End(TagEnd::Heading(_)));
-            let end = events.iter().position(is_end).expect("a heading ends");
+            let end = events
+                .iter()
+                .position(|event| matches!(event, Event::End(TagEnd::Heading(_))))
+                .expect("a heading ends");
             events.drain(..=end);
         }
+
         for event in &mut events {
             let html = match event {
                 Event::Start(Tag::Heading { .. }) => "<h2>".to_owned(),
@@ -245,17 +265,16 @@ impl Pages<'_> {
                     if !self.paths.contains(&target) {
                         return Err(format!("{SUMMARY}: {dest_url} is not a page").into());
                     }
+
+                    let href = format!("{}{}", root_url(page), page_path(&target).display());
                     let current = if target == page { "page" } else { "false" };
-                    let (up, target) = (root_url(page), page_path(&target));
-                    format!(
-                        "<a href=\"{up}{}\" aria-current=\"{current}\">",
-                        target.display()
-                    )
+                    format!("<a href=\"{href}\" aria-current=\"{current}\">")
                 }
                 _ => continue,
             };
             *event = Event::InlineHtml(html.into());
         }
+
         let mut sidebar = String::new();
         html::push_html(&mut sidebar, events.into_iter());
         Ok(sidebar)
@@ -272,31 +291,28 @@ impl Pages<'_> {
     /// Renders Markdown as HTML, rewriting links and copying images. Headings get GitHub's anchors.
     fn body(&self, path: &Path, text: &str) -> Result<String> {
         let mut events: Vec<Event> = Parser::new_ext(text, Options::ENABLE_TABLES).collect();
+
         // For each open link, whether it is kept.
         let mut open_links = Vec::new();
         for index in 0..events.len() {
-            let name = matches!(events[index], Event::Start(Tag::Heading { .. })).then(|| {
-                let inside = events[index..]
-                    .iter()
-                    .take_while(|event| !matches!(event, Event::End(TagEnd::Heading(_))));
-                let words = inside.filter_map(|event| match event {
-                    Event::Text(text) | Event::Code(text) => Some(&**text),
-                    _ => None,
-                });
-                heading_anchor(&words.collect::<String>())
-            });
-            match &mut events[index] {
-                Event::Start(Tag::Heading { id, .. }) => *id = name.map(CowStr::from),
+            let (event, following) = events[index..].split_first_mut().expect("an event");
+            match event {
+                Event::Start(Tag::Heading { id, .. }) => {
+                    *id = Some(heading_anchor(&heading_text(following)).into());
+                }
                 Event::Start(Tag::Link { dest_url, .. }) => {
                     let target = self.target(path, dest_url)?;
                     open_links.push(target.is_some());
                     match target {
                         Some(target) => *dest_url = target.into(),
-                        None => events[index] = empty_event(),
+                        None => *event = empty_event(),
                     }
                 }
-                Event::End(TagEnd::Link) if open_links.pop() == Some(false) => {
-                    events[index] = empty_event();
+                Event::End(TagEnd::Link) => {
+                    let is_kept = open_links.pop().unwrap_or(true);
+                    if !is_kept {
+                        *event = empty_event();
+                    }
                 }
                 Event::Start(Tag::Image { dest_url, .. }) => {
                     self.publish(&self.resolve(path, dest_url)?)?;
@@ -304,6 +320,7 @@ impl Pages<'_> {
                 _ => {}
             }
         }
+
         let mut body = String::new();
         html::push_html(&mut body, events.into_iter());
         Ok(body)
@@ -346,48 +363,61 @@ impl Pages<'_> {
                 body += &self.body(path, &source)?;
                 continue;
             }
+
             let code = escape_html(&source);
             writeln!(
                 body,
                 "<details><summary>Code</summary><pre><code>{code}</code></pre></details>"
             )?;
+
             for output in cell["outputs"].as_array().into_iter().flatten() {
-                let data = &output["data"];
-                let image = data["image/png"]
-                    .as_str()
-                    .map(|image| image.replace('\n', ""));
-                let (table, text) = (
-                    join_lines(&data["text/markdown"]),
-                    join_lines(&data["text/plain"]),
-                );
-                match image {
-                    Some(png) => {
-                        // The image has more pixels than it takes on the page.
-                        let width = &output["metadata"]["image/png"]["width"];
-                        writeln!(
-                            body,
-                            "<p><img alt=\"\" width=\"{width}\" src=\"data:image/png;base64,{png}\"></p>"
-                        )?;
-                    }
-                    None if !table.is_empty() => body += &self.body(path, &table)?,
-                    None => writeln!(
-                        body,
-                        "<pre>{}</pre>",
-                        escape_html(&(text + &join_lines(&output["text"])))
-                    )?,
-                }
+                body += &self.cell_output(path, output)?;
             }
         }
         Ok(body)
     }
+
+    /// Renders one output of a code cell in the richest form that it has: an image, Markdown or text.
+    fn cell_output(&self, path: &Path, output: &Value) -> Result<String> {
+        let data = &output["data"];
+        if let Some(base64) = data["image/png"].as_str() {
+            let png = base64.replace('\n', "");
+            // The image has more pixels than it takes on the page.
+            let width = &output["metadata"]["image/png"]["width"];
+            return Ok(format!(
+                "<p><img alt=\"\" width=\"{width}\" src=\"data:image/png;base64,{png}\"></p>\n"
+            ));
+        }
+
+        let markdown = join_lines(&data["text/markdown"]);
+        if !markdown.is_empty() {
+            return self.body(path, &markdown);
+        }
+
+        let text = join_lines(&data["text/plain"]) + &join_lines(&output["text"]);
+        Ok(format!("<pre>{}</pre>\n", escape_html(&text)))
+    }
+}
+
+/// Returns the plain text of a heading, from the `events` that follow its start.
+fn heading_text(events: &[Event]) -> String {
+    let mut heading = String::new();
+    for event in events {
+        match event {
+            Event::End(TagEnd::Heading(_)) => break,
+            Event::Text(text) | Event::Code(text) => heading.push_str(text),
+            _ => {}
+        }
+    }
+    heading
 }
 
 /// Returns a notebook's text field, which is either a string or a list of lines.
 fn join_lines(text: &Value) -> String {
-    let lines = text
-        .as_array()
-        .map(|lines| lines.iter().filter_map(Value::as_str).collect());
-    lines.unwrap_or_else(|| text.as_str().unwrap_or_default().to_owned())
+    match text.as_array() {
+        Some(lines) => lines.iter().filter_map(Value::as_str).collect(),
+        None => text.as_str().unwrap_or_default().to_owned(),
+    }
 }
 
 fn escape_html(text: &str) -> String {
