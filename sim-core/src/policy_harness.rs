@@ -257,7 +257,8 @@ mod tests {
             server
         };
         // The second response arrives later, but its request took less time.
-        let (slow, fast) = (serve(50), serve(5));
+        let slow = serve(50);
+        let fast = serve(5);
         assert_ne!(slow, fast);
         assert_eq!(serve(5), fast);
     }

@@ -81,7 +81,8 @@ impl Node {
     }
 
     fn response(&mut self, server: u32, latency_ns: Nanos, status: Status) {
-        let (at_ns, sent_ns) = (self.at_ns, self.at_ns - latency_ns);
+        let at_ns = self.at_ns;
+        let sent_ns = self.at_ns - latency_ns;
         let response = AttemptResult {
             lost_to_hedge: false,
             has_next_try: false,
@@ -150,7 +151,8 @@ fn weighted_pairs_include_a_half_weight_server_as_published() {
             node.set_in_flight(&in_flight);
             node.share(idle as u32, choices)
         };
-        let (half, full) = (share(0), share(1));
+        let half = share(0);
+        let full = share(1);
         // The tolerance covers the sampling error of fractions near 2 / n and the rounded ratio.
         assert!(
             (half / full - ratio).abs() < 0.02,
@@ -163,7 +165,8 @@ fn weighted_pairs_include_a_half_weight_server_as_published() {
 /// cycle.
 #[test]
 fn weighted_round_robin_follows_weights_and_load() {
-    let (weights, shares) = ([1.0, 2.0, 5.0], [0.125, 0.25, 0.625]);
+    let weights = [1.0, 2.0, 5.0];
+    let shares = [0.125, 0.25, 0.625];
     for (policy, weights, in_flight, shares) in [
         ("'edf_weighted_round_robin'", weights, [0; 3], shares),
         ("'static_stride'", weights, [0; 3], shares),

@@ -441,7 +441,8 @@ mod tests {
 
     /// Returns a trial with one run of 1,000,000 requests for each of these times per request.
     pub fn trial(servers: u32, threads: u32, ns_per_request: &[f64]) -> Trial {
-        let (policy, requests) = ("random".to_owned(), 1_000_000);
+        let policy = "random".to_owned();
+        let requests = 1_000_000;
         let run = |&ns_per_request| Measurement {
             requests,
             ns_per_request,

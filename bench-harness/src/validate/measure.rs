@@ -242,7 +242,8 @@ fn share(values: &[f64], is_counted: impl Fn(f64) -> bool) -> f64 {
 fn mean_of_rounds(run: &RunView<'_>, value: impl Fn(f64) -> f64) -> f64 {
     let round_in_quanta = (SERVICE_NS / run.scenario.engine.quantum_ns) as f64;
     let histogram = run.result.consistency.convergence.to_hdr();
-    let (mut sum, mut count) = (0.0, 0.0);
+    let mut sum = 0.0;
+    let mut count = 0.0;
     for step in histogram.iter_recorded() {
         // Times are whole quanta, but bucket boundaries are not, so round.
         let quanta = step.value_iterated_to() as f64 / run.scenario.engine.quantum_ns as f64;

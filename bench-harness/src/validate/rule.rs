@@ -132,7 +132,8 @@ mod tests {
             [0, 1, 2]
         );
         for n in [50, 500, 2_000] {
-            let (mean, sd) = (n as f64 * 0.01, (n as f64 * 0.01 * 0.99).sqrt());
+            let mean = n as f64 * 0.01;
+            let sd = (n as f64 * 0.01 * 0.99).sqrt();
             let deviations = (misses_allowed(n) as f64 - mean) / sd;
             assert!(deviations > 2.9 && deviations < 5.0, "{n}");
         }

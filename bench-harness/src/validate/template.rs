@@ -233,7 +233,8 @@ mod tests {
             };
             let scenario = template.scenario("a-b=1@c", window, 9);
             let sample_ns = scenario.engine.sample_interval_ns;
-            let (warmup_ns, duration_ns) = (scenario.warmup_ns, scenario.duration_ns);
+            let warmup_ns = scenario.warmup_ns;
+            let duration_ns = scenario.duration_ns;
             assert_eq!((warmup_ns % sample_ns, duration_ns % sample_ns), (0, 0));
             assert!(warmup_ns as f64 >= warmup * SERVICE_NS as f64);
             assert!((duration_ns - warmup_ns) as f64 >= window * SERVICE_NS as f64);

@@ -48,7 +48,8 @@ impl Server {
 
     /// Serves one request. The report counts the other requests.
     async fn respond(self: Arc<Self>) -> Result<Response<Empty<Bytes>>, BoxError> {
-        let (arrived, request) = (Instant::now(), Arc::clone(&self.active));
+        let arrived = Instant::now();
+        let request = Arc::clone(&self.active);
         let worker = self.workers.acquire().await?;
         tokio::time::sleep(self.service_time).await;
         drop((worker, request));
@@ -83,7 +84,8 @@ async fn main() -> Result<(), BoxError> {
     let server = Arc::new(Server::new(service_time));
     let listener = TcpListener::bind(address).await?;
     loop {
-        let (socket, server) = (listener.accept().await?.0, Arc::clone(&server));
+        let socket = listener.accept().await?.0;
+        let server = Arc::clone(&server);
         let service = hyper::service::service_fn(move |_| Arc::clone(&server).respond());
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
     }

@@ -201,7 +201,8 @@ fn any_call() -> impl Strategy<Value = Call> {
 
 /// Makes `calls` and compares each result with a model. Finishes all tickets at the end.
 fn check_calls(calls: &[Call], seed: u64) -> Client {
-    let (mut client, mut twin) = (Client::new(0, seed), Client::new(0, seed));
+    let mut client = Client::new(0, seed);
+    let mut twin = Client::new(0, seed);
     let mut in_flight = BTreeMap::<u32, u32>::new();
     // The key of a ticket is `None` once its server was removed.
     let mut tickets = Vec::<(Option<u32>, Ticket)>::new();
@@ -427,7 +428,8 @@ fn a_very_fast_first_response_does_not_build_queues() {
         latencies.sort_unstable();
         latencies[latencies.len() * 99 / 100]
     };
-    let (usual, after_check) = (measure_p99(LATENCY), measure_p99(LATENCY / 200));
+    let usual = measure_p99(LATENCY);
+    let after_check = measure_p99(LATENCY / 200);
     assert!(after_check < usual * 3 / 2, "{after_check:?}, {usual:?}");
 }
 
@@ -451,7 +453,8 @@ fn memory_does_not_grow_with_churn() {
         };
         allocation_counter::measure(churn).bytes_max
     };
-    let (early, late) = (measure_peak(1_000), measure_peak(100_000));
+    let early = measure_peak(1_000);
+    let late = measure_peak(100_000);
     assert!(early > 0 && late <= early + early / 10, "{early}, {late}");
 }
 

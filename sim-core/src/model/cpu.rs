@@ -252,7 +252,8 @@ impl<Id: Copy + PartialEq> Cpu<Id> {
     }
 
     fn count_busy_time(&mut self, at_ns: Nanos) {
-        let (from_ns, running) = (self.counted_until_ns, self.running.len() as u64);
+        let from_ns = self.counted_until_ns;
+        let running = self.running.len() as u64;
         let Range { start, end } = self.window_ns;
         let measured_ns = at_ns.min(end).saturating_sub(from_ns.max(start));
         self.measured_busy_ns += u128::from(running) * u128::from(measured_ns);

@@ -83,7 +83,9 @@ impl Popularity {
         if size >= self.count() as f64 {
             return None;
         }
-        let (classes, mut low, mut high) = (self.classes(), 1.0, 1e30);
+        let classes = self.classes();
+        let mut low = 1.0;
+        let mut high = 1e30;
         for _ in 0..BISECTION_STEPS {
             let middle = libm::sqrt(low * high);
             let distinct = |&(keys, share): &(f64, f64)| -keys * libm::expm1(-share * middle);
@@ -108,7 +110,9 @@ impl Popularity {
     /// Divides the keys into classes of similar popularity. Returns the number of keys in each
     /// class, and the share of the requests that one of them gets.
     fn classes(&self) -> Vec<(f64, f64)> {
-        let (mut classes, mut end, mut covered) = (Vec::new(), 0, 0.0);
+        let mut classes = Vec::new();
+        let mut end = 0;
+        let mut covered = 0.0;
         while end < self.count().min(MAX_KEYS) {
             // The ranks in a class differ by at most an eighth.
             let keys = (end / 8).clamp(1, self.count() - end);
@@ -241,8 +245,10 @@ mod tests {
             let weight = |key: u64| libm::pow((key + 1) as f64, -exponent);
             let total: f64 = (0..count).map(weight).sum();
             // Keys are in order of popularity, so the rare ones are adjacent.
-            let (mut chi, mut cells) = (0.0, 0_u32);
-            let (mut rest, mut expected_rest) = (0.0, 0.0);
+            let mut chi = 0.0;
+            let mut cells = 0_u32;
+            let mut rest = 0.0;
+            let mut expected_rest = 0.0;
             for (key, &observed) in (0..count).zip(&seen) {
                 rest += f64::from(observed);
                 expected_rest += f64::from(DRAWS) * weight(key) / total;
@@ -312,7 +318,8 @@ mod tests {
             }
             .sampler();
             let mut draws = stream(8, 0, Purpose::Keys, 0);
-            let (mut hottest, mut first) = (0_u32, 0_u32);
+            let mut hottest = 0_u32;
+            let mut first = 0_u32;
             for _ in 0..DRAWS {
                 let key = sampler.draw(&mut draws);
                 assert!(key < MAX_KEYS);

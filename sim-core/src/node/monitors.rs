@@ -92,7 +92,8 @@ impl Assignment {
             return 0;
         }
         self.choice.nodes = nodes;
-        let (before, changed_before) = (std::mem::take(&mut self.servers), self.changed.len());
+        let before = std::mem::take(&mut self.servers);
+        let changed_before = self.changed.len();
         for server in 0..params.context.servers {
             let is_assigned = self.choice.is_monitor(self.node, server);
             if is_assigned {
@@ -184,7 +185,8 @@ mod tests {
         let before = fleet.subscriptions.clone();
         fleet.set_members(1..NODES);
         for server in (0..SERVERS).map(ServerId) {
-            let (before, after) = (before.of(server), fleet.subscriptions.of(server));
+            let before = before.of(server);
+            let after = fleet.subscriptions.of(server);
             assert!(before.iter().all(|node| after.contains(node)));
             assert_eq!(after.iter().filter(|&&node| node != 0).count(), 3);
         }

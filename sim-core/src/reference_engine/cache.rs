@@ -43,7 +43,8 @@ impl<'a> Server<'a> {
     /// Looks up the key of an attempt whose service starts. On a miss, returns the extra service
     /// time.
     pub(crate) fn look_up(&mut self, attempt: &Attempt, at_ns: Nanos) -> Option<Nanos> {
-        let (config, key) = (self.cache_params()?, attempt.work.key());
+        let config = self.cache_params()?;
+        let key = attempt.work.key();
         let seed = self.params.cache_seed(self.id);
         if self.cache.expiry_ns(key, at_ns).is_none()
             && !self.cache.was_emptied
@@ -67,7 +68,8 @@ impl<'a> Server<'a> {
         let Some(config) = self.cache_params() else {
             return;
         };
-        let (key, ttl_ns) = (attempt.work.key(), config.limits.ttl_ns);
+        let key = attempt.work.key();
+        let ttl_ns = config.limits.ttl_ns;
         let renewed_ns = ttl_ns.map_or(Nanos::MAX, |ttl_ns| at_ns + ttl_ns);
         let expiry_ns = self.cache.expiry_ns(key, at_ns).unwrap_or(renewed_ns);
         self.cache.put(key, expiry_ns, config.limits.size);

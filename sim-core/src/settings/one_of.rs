@@ -119,7 +119,8 @@ fn list_variants(value: &mut dyn SettingsEnum, key: KeyDoc, keys: &mut Vec<KeyDo
     let mut tables = value.words().to_vec();
     tables.retain(|word| !word.is_empty() && !words.contains(word));
 
-    let (words_text, tables_text) = (words.join(", "), tables.join(", "));
+    let words_text = words.join(", ");
+    let tables_text = tables.join(", ");
     let range = match (&words[..], &tables[..]) {
         (_, []) => words_text,
         ([], _) => format!("a table with one of the keys {tables_text}"),

@@ -27,7 +27,8 @@ pub(crate) fn observe(mut simulation: Simulation) -> ObservedRun {
         .world()
         .try_query::<&Heartbeats>()
         .expect("a fleet has servers");
-    let (mut has_waited, mut steps) = (false, 1);
+    let mut has_waited = false;
+    let mut steps = 1;
     while simulation.step().expect("no system fails") {
         has_waited |= ranges
             .iter(simulation.world())

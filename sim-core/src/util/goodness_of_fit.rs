@@ -43,7 +43,8 @@ pub(crate) fn assert_moments(values: &[f64], mean: f64, variance: f64) {
     let n = values.len() as f64;
     let moment =
         |about: f64, power: i32| values.iter().map(|x| (x - about).powi(power)).sum::<f64>() / n;
-    let (sample_mean, sample_variance) = (moment(0.0, 1), moment(mean, 2));
+    let sample_mean = moment(0.0, 1);
+    let sample_variance = moment(mean, 2);
     let mean_error = (sample_variance / n).sqrt();
     let variance_error = ((moment(mean, 4) - sample_variance.powi(2)).max(0.0) / n).sqrt();
     for (actual, expected, error) in [

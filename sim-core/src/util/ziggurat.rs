@@ -203,7 +203,8 @@ mod tests {
     #[test]
     fn samples_follow_their_distributions() {
         let mut stream = stream(11, 0, Purpose::Work, 0);
-        let (exponential, normal) = (Exponential::default(), Normal::default());
+        let exponential = Exponential::default();
+        let normal = Normal::default();
         let samples: Vec<f64> = (0..1_000_000)
             .map(|_| exponential.draw(&mut stream))
             .collect();

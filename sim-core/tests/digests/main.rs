@@ -225,8 +225,10 @@ struct SyntheticTrace(u64);
 impl TraceSource for SyntheticTrace {
     fn next(&mut self) -> Result<Option<TraceRecord>, UserError> {
         self.0 += 1;
-        let (at_ns, service_ns) = (self.0 * 25 * MILLISECOND, self.0 * 37 % 90 * MILLISECOND);
-        let (service_ns, key) = (Some(service_ns), Some(self.0 % 7));
+        let at_ns = self.0 * 25 * MILLISECOND;
+        let service_ns = self.0 * 37 % 90 * MILLISECOND;
+        let service_ns = Some(service_ns);
+        let key = Some(self.0 % 7);
         Ok(Some(TraceRecord {
             at_ns,
             service_ns,

@@ -52,7 +52,8 @@ async fn measure(rate_per_s: f64, requests: u32, reply_of: fn(usize, Call) -> Re
     let servers = (0..SERVERS).map(move |server| {
         let workers = Arc::new(Semaphore::new(8));
         tower::service_fn(move |call| {
-            let (reply, workers) = (reply_of(server, call), workers.clone());
+            let reply = reply_of(server, call);
+            let workers = workers.clone();
             let (status, head_s) = match reply {
                 Reply::Whole(status, time_s) => (status, time_s),
                 Reply::Streamed(_) | Reply::Reset => (200, 0.005),
@@ -78,7 +79,9 @@ async fn measure(rate_per_s: f64, requests: u32, reply_of: fn(usize, Call) -> Re
 
     let mut rng = Pcg64::seed_from_u64(1);
     let mut exponential = || -((f64::from(rng.next_u32()) + 1.0) / 2_f64.powi(32)).ln();
-    let (start, mut at_s, mut tasks) = (Instant::now(), 0.0, Vec::new());
+    let start = Instant::now();
+    let mut at_s = 0.0;
+    let mut tasks = Vec::new();
     for _ in 0..requests {
         at_s += exponential() / rate_per_s;
         sleep_until(start + seconds(at_s)).await;
@@ -91,7 +94,8 @@ async fn measure(rate_per_s: f64, requests: u32, reply_of: fn(usize, Call) -> Re
             head.status.is_success().then_some(server)
         })));
     }
-    let (mut errors, mut first_server) = (0, 0);
+    let mut errors = 0;
+    let mut first_server = 0;
     for task in tasks {
         match task.await.expect("no panic") {
             Ok(Some(server)) => first_server += u32::from(server == 0),

@@ -91,7 +91,8 @@ fn a_damaged_binary_report_does_not_panic() {
     assert_eq!(read(BINARY_HEADER, "Qv///////////wE"), None);
     assert_eq!(read(BINARY_HEADER, &"/".repeat(40)), None);
     for position in 0..encoded.len() {
-        let (before, after) = (&encoded[..position], &encoded[position + 1..]);
+        let before = &encoded[..position];
+        let after = &encoded[position + 1..];
         read(BINARY_HEADER, before);
         for character in ['A', 'Q', 'f', '/', '='] {
             read(BINARY_HEADER, &format!("{before}{character}{after}"));

@@ -61,7 +61,8 @@ struct Server {
 
 impl Server {
     fn new(reply: Handler) -> Self {
-        let (state, latency) = (Arc::default(), LATENCY);
+        let state = Arc::default();
+        let latency = LATENCY;
         Self {
             state,
             latency,
@@ -388,7 +389,8 @@ async fn selections_follow_the_weights_and_the_seed() {
         let servers = [Server::healthy(), Server::healthy()];
         let seeded = balance(&servers).0.with_seed(seed);
         let mut balance = seeded.with_weights(|&key, _| [1.0, 3.0][key]);
-        let (mut responses, mut keys) = (Vec::new(), Vec::new());
+        let mut responses = Vec::new();
+        let mut keys = Vec::new();
         for _ in 0..400 {
             responses.push(balance.ready().await.expect("ready").call(()));
         }

@@ -433,7 +433,8 @@ fn format_sections(file: &Value) -> String {
         format!("{} = {}\n", toml_tree::format_key(key), node.value)
     };
     let lines = |table: &Value| table.entries().iter().map(line).collect::<String>();
-    let (mut top, mut sections) = (String::new(), String::new());
+    let mut top = String::new();
+    let mut sections = String::new();
     for entry @ Entry { key, node, .. } in file.entries() {
         match &node.value {
             Value::Table(_) => sections.extend([format!("\n[{key}]\n"), lines(node)]),

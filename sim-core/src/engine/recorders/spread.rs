@@ -43,7 +43,8 @@ mod tests {
             up,
             busy_per_core_ns: None,
         };
-        let (serving, down) = ((true, Lifecycle::Serving), (false, Lifecycle::Serving));
+        let serving = (true, Lifecycle::Serving);
+        let down = (false, Lifecycle::Serving);
         let draining = (true, Lifecycle::Draining);
         for (servers, ratio_ppm, queued_while_idle) in [
             (

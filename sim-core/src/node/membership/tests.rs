@@ -64,7 +64,8 @@ impl TestCluster {
 
     fn call(&mut self, me: u32, act: impl FnOnce(&mut Membership, &mut MembershipContext<'_>)) {
         let Self { rules, quantum, .. } = self;
-        let (mut out, stream) = (MembershipOutput::default(), &mut self.streams[me as usize]);
+        let mut out = MembershipOutput::default();
+        let stream = &mut self.streams[me as usize];
         let mut cx = MembershipContext {
             rules,
             quantum: *quantum,

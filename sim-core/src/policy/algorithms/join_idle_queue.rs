@@ -94,8 +94,10 @@ mod tests {
         fn the_longest_idle_server_is_selected(
             steps in proptest::collection::vec((0_u8..3, 0_u32..6, 0_u32..3), 1..200),
         ) {
-            let (view, mut s) = (view(6, 1), stream(1, 0, Purpose::Policy, 0));
-            let (idle, config) = (LinkedHashSet::default(), JoinIdleQueueConfig::default());
+            let view = view(6, 1);
+            let mut s = stream(1, 0, Purpose::Policy, 0);
+            let idle = LinkedHashSet::default();
+            let config = JoinIdleQueueConfig::default();
             let mut policy = JoinIdleQueue { idle, next_numbers: vec![0; 6], config };
             let mut expected_idle: Vec<u32> = Vec::new();
             let mut newest = [0; 6];

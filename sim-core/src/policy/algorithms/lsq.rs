@@ -146,7 +146,8 @@ mod tests {
             weights: weights.into(),
             ..policy_context(3, 1)
         };
-        let (mut view, stream) = (view(3, 1), &mut stream(1, 0, Purpose::Policy, 0));
+        let mut view = view(3, 1);
+        let stream = &mut stream(1, 0, Purpose::Policy, 0);
         let mut policy = Lsq::new(LsqConfig::default(), &context, stream);
         // The first selection fills the ranking, so the loads below must update it.
         policy.choose(&candidates(&view, 1, None), stream);

@@ -303,7 +303,8 @@ mod tests {
     }
 
     fn after_request(policy: &mut Prequal) -> Vec<ServerId> {
-        let (mut targets, mut s) = (Vec::new(), stream(1, 0, Purpose::Policy, 2));
+        let mut targets = Vec::new();
+        let mut s = stream(1, 0, Purpose::Policy, 2);
         policy.select_probe_targets(&candidates(&view(100, 1), 0, None), &mut s, &mut targets);
         targets
     }

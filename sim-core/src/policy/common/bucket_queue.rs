@@ -198,7 +198,8 @@ mod tests {
     #[test]
     fn the_first_item_matches_a_linear_scan() {
         let mut rng = stream(1, 0, Purpose::Policy, 0);
-        let (mut queue, mut entries) = (BucketQueue::new(9), [None; 9]);
+        let mut queue = BucketQueue::new(9);
+        let mut entries = [None; 9];
         for _ in 0..5_000 {
             let item = rng.random_range(0..9);
             let new = rng

@@ -138,7 +138,8 @@ mod tests {
     fn the_drawn_item_matches_a_linear_scan() {
         let mut changes = stream(1, 0, Purpose::FaultTargets, 0);
         let mut draws = stream(1, 0, Purpose::Policy, 0);
-        let (mut set, mut keys) = (MinSet::new(1_500), vec![None; 1_500]);
+        let mut set = MinSet::new(1_500);
+        let mut keys = vec![None; 1_500];
         for step in 0..3_000 {
             // At first, few items have many different keys, so that sets become empty and are reused.
             let (items, distinct) = if step < 500 {

@@ -226,7 +226,8 @@ mod tests {
 
     /// Returns the counters of a server with two slots. Times are in seconds.
     fn counters(second: u64, completed: u32, failed: u32, busy: u64) -> ServerTotals {
-        let (at_ns, busy_ns) = (second * SECOND, busy * SECOND);
+        let at_ns = second * SECOND;
+        let busy_ns = busy * SECOND;
         ServerTotals {
             at_ns,
             completed,

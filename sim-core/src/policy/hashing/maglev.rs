@@ -155,7 +155,8 @@ mod tests {
         for (servers, size) in [(1, 2), (3, 3), (7, 65_537), (1_000, 65_537), (5, 251)] {
             let table = Maglev::new(&vec![1.0; servers], size, Hasher::new(9));
             let counts = counts(&table, servers);
-            let (min, max) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+            let min = counts.iter().min().unwrap();
+            let max = counts.iter().max().unwrap();
             assert!(max - min <= 1, "{servers} in {size}: {min} to {max}");
         }
     }

@@ -359,7 +359,8 @@ mod tests {
             let turn = |(server, weight): (usize, &f64)| (1.0 / weight, server, server);
             let mut list: Vec<_> = weights.iter().enumerate().map(turn).collect();
             let n = weights.len();
-            let (mut now, mut entries) = (0.0, n);
+            let mut now = 0.0;
+            let mut entries = n;
             let mut up = vec![true; n];
             for (server, weight, kind) in changes {
                 match kind {

@@ -85,9 +85,12 @@ mod tests {
                 interval_ns: target_ns + rng.random_range(1..30),
             };
             let mut state = CoDelState::default();
-            let (mut min_delay_ns, mut interval_time_ns) = (0, 0);
-            let (mut reset_delay, mut overloaded) = (true, false);
-            let (mut now_ns, mut max_wait_ns) = (0, 1);
+            let mut min_delay_ns = 0;
+            let mut interval_time_ns = 0;
+            let mut reset_delay = true;
+            let mut overloaded = false;
+            let mut now_ns = 0;
+            let mut max_wait_ns = 1;
             for step in 0..500 {
                 now_ns += rng.random_range(0..5);
                 if rng.random_bool(0.05) {

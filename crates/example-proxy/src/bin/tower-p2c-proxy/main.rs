@@ -17,7 +17,8 @@ const DECAY: Duration = Duration::from_secs(10);
 
 fn main() -> Result<(), tower::BoxError> {
     proxy::run(|servers| {
-        let (servers, completion) = (ServiceList::new(servers), CompleteOnResponse::default());
+        let servers = ServiceList::new(servers);
+        let completion = CompleteOnResponse::default();
         Balance::new(PeakEwmaDiscover::new(
             servers,
             DEFAULT_RTT,

@@ -153,7 +153,8 @@ impl NetworkFault {
     /// Returns the load balancers and the servers between which messages are affected.
     pub(super) fn ends(&self, scenario: &Scenario, index: usize) -> [Vec<Range<u32>>; 2] {
         let [local, remote] = self.sides(scenario, index);
-        let (mut nodes, mut servers) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut servers = Vec::new();
         for (one, other) in [(&remote, &local), (&local, &remote)] {
             if self.channel != Channel::Gossip && !one.nodes.is_empty() && !other.servers.is_empty()
             {
