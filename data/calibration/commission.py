@@ -7,11 +7,15 @@ was written from the commission's text, without lbsim's code. That text leaves t
 - It reaches all load balancers at once. Each corrects it by its own requests and responses since then.
 - A full server queues a request. If all servers look full, the load balancer rejects it.
 - A server has failed after three intervals without a heartbeat.
+
+One rule comes from lbsim: a server that refuses a connection counts as the slowest until its next heartbeat.
+The rows of the cells with a crash go to commission_crash.csv, and all other rows go to commission.csv.
 """
 
 import asyncio
 import collections
 import json
+import math
 import random
 import socket
 import typing
@@ -19,7 +23,7 @@ import typing
 import rig
 
 SERVERS, CONCURRENCY, SERVICE_S = 40, 4, 0.2
-WARMUP_S, HANG_AT_S, DURATION_S, TIMEOUT_S = 25, 30, 65, 10
+TIMEOUT_S = 10
 MISSED_HEARTBEATS = 3
 
 
@@ -27,16 +31,25 @@ class Cell(typing.NamedTuple):
     balancers: int
     interval_s: float
     load: float = 0.8
-    has_hang: bool = False
+    fault: typing.Literal["hang", "crash"] | None = None
+    warmup_s: float = 25
+    fault_at_s: float = 30
+    duration_s: float = 65
+    avoids_refusing_servers: bool = True
 
 
+# A crash causes errors only until the failure timeout, so many short runs measure more than a few long runs.
+CRASH = Cell(4, 1, fault="crash", warmup_s=10, fault_at_s=12, duration_s=16)
 CELLS = {
     "one-1s": Cell(1, 1),
     "one-10s": Cell(1, 10),
     "four-1s": Cell(4, 1),
     "four-10s": Cell(4, 10),
-    "four-1s-hang": Cell(4, 1, has_hang=True),
+    "four-1s-hang": Cell(4, 1, fault="hang"),
     "four-1s-overload": Cell(4, 1, load=1.5),
+    "four-1s-crash": CRASH,
+    "four-1s-crash-no-rule": CRASH._replace(avoids_refusing_servers=False),
+    "one-1s-crash-busy": CRASH._replace(balancers=1, load=0.9),
 }
 
 
@@ -45,14 +58,18 @@ def call_later(delay_s, function, *arguments):
 
 
 class Lines(asyncio.Protocol):
-    """Calls `handle` with the connection and the words of each line."""
+    """Calls `handle` with the connection and the words of each line, and `on_close` when the connection ends."""
 
-    def __init__(self, handle):
-        self.handle, self.rest = handle, b""
+    def __init__(self, handle, on_close=None):
+        self.handle, self.on_close, self.rest = handle, on_close, b""
 
     def connection_made(self, transport):
         self.transport = transport
         transport.max_size = 8192  # The default allocates 256 kB for each read.
+
+    def connection_lost(self, _error):
+        if self.on_close:
+            self.on_close()
 
     def data_received(self, data):
         *lines, self.rest = (self.rest + data).split(b"\n")
@@ -60,20 +77,43 @@ class Lines(asyncio.Protocol):
             self.handle(self.transport, *line.split())
 
 
-async def listen(handle):
-    server = await asyncio.get_running_loop().create_server(lambda: Lines(handle), "127.0.0.1", 0)
-    return server.sockets[0].getsockname()
+class Listener:
+    """Accepts connections on a free port, and passes their lines to `handle`."""
+
+    def __init__(self, handle):
+        self.handle, self.accepted = handle, []
+
+    async def start(self):
+        """Opens the port, and returns its address."""
+        self.server = await asyncio.get_running_loop().create_server(self.accept, "127.0.0.1", 0)
+        return self.server.sockets[0].getsockname()
+
+    def accept(self):
+        self.accepted.append(Lines(self.handle))
+        return self.accepted[-1]
+
+    def close(self):
+        """Closes the port and all its connections, as the kernel does when a process ends."""
+        self.server.close()
+        for connection in self.accepted:
+            connection.transport.abort()
 
 
-async def connect(address, handle):
-    transport, _ = await asyncio.get_running_loop().create_connection(lambda: Lines(handle), *address)
+async def connect(address, handle, on_close=None):
+    transport, _ = await asyncio.get_running_loop().create_connection(lambda: Lines(handle, on_close), *address)
     return transport
 
 
 class Server:
     def __init__(self, index):
-        self.index, self.active, self.queue, self.hangs = index, 0, collections.deque(), False
+        self.index, self.active, self.queue, self.has_failed = index, 0, collections.deque(), False
         self.latencies_s, self.mean_s = [], 0.0
+        self.listener = Listener(self.receive)
+
+    def fail(self, fault):
+        self.has_failed = True
+        if fault == "crash":
+            self.listener.close()
 
     def receive(self, connection, request):
         self.queue.append((connection, request, rig.now()))
@@ -85,7 +125,7 @@ class Server:
             call_later(random.expovariate(1 / SERVICE_S), self.finish, *self.queue.popleft())
 
     def finish(self, connection, request, arrived_at):
-        if self.hangs:
+        if self.has_failed:
             return
         self.active -= 1
         self.latencies_s.append(rig.now() - arrived_at)
@@ -93,7 +133,7 @@ class Server:
         self.start_next()
 
     def send_heartbeats(self, udp, inboxes, interval_s):
-        if self.hangs:
+        if self.has_failed:
             return
         if self.latencies_s:
             self.mean_s, self.latencies_s = sum(self.latencies_s) / len(self.latencies_s), []
@@ -103,10 +143,22 @@ class Server:
 
 
 class Balancer(asyncio.DatagramProtocol):
-    def __init__(self, interval_s):
-        self.failure_timeout_s = MISSED_HEARTBEATS * interval_s
+    def __init__(self, cell, addresses):
+        self.failure_timeout_s = MISSED_HEARTBEATS * cell.interval_s
+        self.avoids_refusing_servers, self.addresses = cell.avoids_refusing_servers, addresses
         self.active, self.latency_s, self.heard_at = [0] * SERVERS, [0.0] * SERVERS, [rig.now()] * SERVERS
-        self.by_latency, self.in_flight, self.connections = random.sample(range(SERVERS), SERVERS), {}, []
+        self.by_latency, self.in_flight, self.connections = random.sample(range(SERVERS), SERVERS), {}, {}
+        self.tasks = []  # The event loop holds only weak references to its tasks.
+
+    async def open_connection(self, server):
+        self.connections[server] = await connect(self.addresses[server], self.respond, lambda: self.drop_connection(server))
+
+    def drop_connection(self, server):
+        """Forgets the closed connection to `server`, and fails the requests that were in flight on it."""
+        del self.connections[server]
+        for request, (_client, target, _timer) in list(self.in_flight.items()):
+            if target == server:
+                self.respond(None, request, b"lost")
 
     def datagram_received(self, data, _address):
         server, self.active[server], self.latency_s[server] = json.loads(data)
@@ -126,7 +178,21 @@ class Balancer(asyncio.DatagramProtocol):
             return
         self.active[server] += 1
         self.in_flight[request] = client, server, call_later(TIMEOUT_S, self.respond, None, request, b"timeout")
-        self.connections[server].write(request + b"\n")
+        if server in self.connections:
+            self.connections[server].write(request + b"\n")
+        else:
+            self.tasks.append(asyncio.create_task(self.reconnect_and_send(server, request)))
+
+    async def reconnect_and_send(self, server, request):
+        try:
+            await self.open_connection(server)
+        except ConnectionRefusedError:
+            self.respond(None, request, b"refused")
+            if self.avoids_refusing_servers:
+                self.latency_s[server] = math.inf
+                self.by_latency.sort(key=self.latency_s.__getitem__)
+        else:
+            self.connections[server].write(request + b"\n")
 
     def respond(self, _connection, request, status):
         if request in self.in_flight:
@@ -144,26 +210,28 @@ async def main(name, run):
         if request in sent_at:
             statuses[status] += 1
             latency_s = rig.now() - sent_at.pop(request)
-            if status != b"rejected":
+            if status in (b"ok", b"timeout"):
                 latencies_ms.append(1000 * latency_s)
 
     servers = [Server(index) for index in range(SERVERS)]
-    addresses, inboxes, fronts = [await listen(server.receive) for server in servers], [], []
+    addresses, inboxes, fronts = [await server.listener.start() for server in servers], [], []
     for _ in range(cell.balancers):
-        inbox, balancer = await loop.create_datagram_endpoint(lambda: Balancer(cell.interval_s), ("127.0.0.1", 0))
-        balancer.connections = [await connect(address, balancer.respond) for address in addresses]
+        inbox, balancer = await loop.create_datagram_endpoint(lambda: Balancer(cell, addresses), ("127.0.0.1", 0))
+        for server in range(SERVERS):
+            await balancer.open_connection(server)
         inboxes.append(inbox.get_extra_info("sockname"))
-        fronts.append(await connect(await listen(balancer.route), record_response))
+        fronts.append(await connect(await Listener(balancer.route).start(), record_response))
     udp = socket.socket(type=socket.SOCK_DGRAM)
     for server in servers:
         call_later(random.random() * cell.interval_s, server.send_heartbeats, udp, inboxes, cell.interval_s)
-    call_later(HANG_AT_S, setattr, servers[0], "hangs", cell.has_hang)
+    if cell.fault:
+        call_later(cell.fault_at_s, servers[0].fail, cell.fault)
     start, due_s, number = rig.now(), 0.0, 0
-    while (due_s := due_s + random.expovariate(cell.load * SERVERS * CONCURRENCY / SERVICE_S)) < DURATION_S:
+    while (due_s := due_s + random.expovariate(cell.load * SERVERS * CONCURRENCY / SERVICE_S)) < cell.duration_s:
         if start + due_s > rig.now():
             await rig.sleep_until(start + due_s)
         number += 1
-        if due_s >= WARMUP_S:
+        if due_s >= cell.warmup_s:
             sent_at[b"%d" % number] = rig.now()
             lags_ms.append(1000 * (rig.now() - start - due_s))
         random.choice(fronts).write(b"%d\n" % number)
@@ -173,6 +241,9 @@ async def main(name, run):
         name,
         run,
         requests=statuses.total(),
+        errors=statuses.total() - statuses[b"ok"],
+        refused=statuses[b"refused"],
+        lost=statuses[b"lost"],
         rejected=statuses[b"rejected"],
         timed_out=statuses[b"timeout"],
         latency_ms_mean=sum(latencies_ms) / len(latencies_ms),
