@@ -156,6 +156,11 @@ fn the_commissioned_rule_matches_a_real_program() {
 }
 
 #[test]
+fn a_crash_costs_as_many_requests_as_in_a_real_program() {
+    check_recording("commission_crash");
+}
+
+#[test]
 fn herding_matches_real_load_balancers() {
     check_recording("herding");
 }
