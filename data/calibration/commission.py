@@ -38,7 +38,7 @@ class Cell(typing.NamedTuple):
     avoids_refusing_servers: bool = True
 
 
-# A crash causes errors only until the failure timeout, so many short runs measure more than a few long runs.
+# A crash causes errors only until the failure timeout, so these runs can be short.
 CRASH = Cell(4, 1, fault="crash", warmup_s=10, fault_at_s=12, duration_s=16)
 CELLS = {
     "one-1s": Cell(1, 1),
