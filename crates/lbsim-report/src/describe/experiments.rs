@@ -22,6 +22,10 @@ use crate::format::{command_lines, metrics, style};
 /// gap after the name.
 const GROUP_WIDTH: usize = 12;
 
+const MIXED: &str = "Mixed";
+const NO_CLEAR_GAIN: &str = "No clear gain";
+const WORSE: &str = "Worse";
+
 /// How much a table of experiments shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
@@ -30,9 +34,26 @@ pub enum Layout {
     Brief,
     /// For `--verbose`. Lists every experiment, with the options that reproduce it.
     Verbose,
-    /// For the HTML report. Lists every experiment, with a prefix that says whether its change
-    /// helps.
+    /// For the HTML report. Lists the same experiments as `Brief`, each with a prefix that says
+    /// whether its change helps.
     Page,
+    /// For the folded table of the HTML report, which lists the experiments that `Page` omits.
+    Folded,
+}
+
+impl Layout {
+    /// Returns whether a table with this layout has a row for `trial`.
+    pub const fn lists(self, trial: &Trial) -> bool {
+        // Removing a fault shows how much of the problem that fault causes, which is worth knowing
+        // even if it causes none.
+        let is_notable = !matches!(trial.effect, Effect::NoClearGain | Effect::Worse)
+            || matches!(trial.experiment.change, Intervention::WithoutFault { .. });
+        match self {
+            Self::Brief | Self::Page => is_notable,
+            Self::Verbose => true,
+            Self::Folded => !is_notable,
+        }
+    }
 }
 
 /// Returns the label of the point that `--why` examined, such as `round_robin, servers=10`.
@@ -54,11 +75,8 @@ pub fn describe_lack_of_problem(explanation: &Explanation, report: &Report) -> O
     })
 }
 
-/// Returns the table of the experiments, and the rows below it.
-pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> (Table, Facts) {
-    let is_verbose = layout == Layout::Verbose;
-    let trials = &explanation.trials;
-    let slow = number::millis(explanation.slow_ms);
+/// Returns the table of the experiments. Its first row is the unchanged scenario.
+pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> Table {
     // Closed-loop clients send fewer requests while they wait, so percentages alone can mislead.
     // The table then also counts the good responses.
     let scenario = &report.rows[explanation.point].scenario;
@@ -89,86 +107,107 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> (
         format!("as it is ({})", explanation.policy),
         &explanation.baseline,
     ));
-    let mut rows: Vec<_> = trials.iter().map(|trial| (section(trial), trial)).collect();
-    // Even the brief table keeps each experiment that removes a fault. The result shows how much of
-    // the problem that fault causes, which is worth knowing even if it causes none.
-    rows.retain(|(_, trial)| {
-        layout != Layout::Brief
-            || trial.effect != Effect::NoClearGain
-            || matches!(trial.experiment.change, Intervention::WithoutFault { .. })
-    });
-    if layout == Layout::Page {
-        rows.sort_by(|(_, a), (_, b)| a.score.bad_share().total_cmp(&b.score.bad_share()));
+
+    let is_html = matches!(layout, Layout::Page | Layout::Folded);
+    let mut trials = Vec::from_iter(&explanation.trials);
+    trials.retain(|trial| layout.lists(trial));
+    if is_html {
+        trials.sort_by(|a, b| a.score.bad_share().total_cmp(&b.score.bad_share()));
     }
-    rows.sort_by_key(|(_, trial)| trial.effect);
+    trials.sort_by_key(|trial| trial.effect);
+
     let mut previous = "";
-    for (name, trial) in &rows {
-        let is_first = std::mem::replace(&mut previous, name) != *name;
+    for trial in &trials {
+        let name = section(trial);
         let change = describe(&trial.experiment);
-        let label = match layout {
-            Layout::Page => match trial.effect {
-                Effect::Helps => format!("{}: {change}", style::pass("Helps")),
-                Effect::NoClearGain => format!("No clear gain: {change}"),
-                Effect::MoreErrors | Effect::FewerErrors => format!("Mixed: {change}"),
-            },
-            _ if is_first => format!("{name:GROUP_WIDTH$}{change}"),
-            _ => format!("{:GROUP_WIDTH$}{change}", ""),
+        let label = if is_html {
+            format!("{}: {change}", name_effect(trial.effect))
+        } else if name == previous {
+            format!("{:GROUP_WIDTH$}{change}", "")
+        } else {
+            format!("{name:GROUP_WIDTH$}{change}")
         };
+        previous = name;
         table.push(row(label, &trial.score));
-        if is_verbose {
+        if layout == Layout::Verbose {
             let options = command_lines(&options(&trial.experiment.assignments), GROUP_WIDTH + 2);
             for line in options.lines() {
                 table.push_line(format!("{:GROUP_WIDTH$}  {line}", ""));
             }
         }
     }
-    let others = match trials.len() - rows.len() {
-        others @ 1.. => format!(
-            "{}; --verbose lists them.",
-            number::pluralize(others as u64, "change")
-        ),
-        _ => String::new(),
-    };
-    let untried = explanation.untried.iter();
-    let untried =
-        untried.map(|(experiment, reason)| format!("{}, because {reason}", describe(experiment)));
+
+    let scores = once(&explanation.baseline).chain(trials.iter().map(|trial| &trial.score));
+    let shares = scores.map(Score::bad_share).map(|value| Estimate {
+        bar: Some(Bar {
+            value,
+            ..Bar::default()
+        }),
+        ..EstimateParts::from(percentage(value)).into()
+    });
+    table.with_estimates(vec![Vec::new(), shares.collect()])
+}
+
+/// Returns the rows below the table of the experiments, which define "slow" and account for the
+/// experiments that the table omits.
+pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
+    let trials = &explanation.trials;
     let mut facts = Facts::new();
-    if rows.iter().all(|(_, trial)| trial.effect != Effect::Helps) {
+    if trials.iter().all(|trial| trial.effect != Effect::Helps) {
         let gain = percentage(MIN_GAIN);
         facts.push(
             "Note",
             format!("No single change clearly removes {gain} of them without more errors."),
         );
     }
-    facts = facts
-        .row("Slow", format!("over {slow}"))
-        .row("No clear gain", others)
-        .rows("Not tried", untried);
-    if is_verbose && !rows.is_empty() {
+    facts.push(
+        "Slow",
+        format!("over {}", number::millis(explanation.slow_ms)),
+    );
+
+    for (label, effect) in [(NO_CLEAR_GAIN, Effect::NoClearGain), (WORSE, Effect::Worse)] {
+        let omitted = trials
+            .iter()
+            .filter(|trial| trial.effect == effect && !layout.lists(trial))
+            .count();
+        if layout == Layout::Brief && omitted > 0 {
+            let changes = number::pluralize(omitted as u64, "change");
+            let pronoun = if omitted == 1 { "it" } else { "them" };
+            facts.push(label, format!("{changes}; --verbose lists {pronoun}."));
+        }
+    }
+
+    let untried = explanation
+        .untried
+        .iter()
+        .map(|(experiment, reason)| format!("{}, because {reason}", describe(experiment)));
+    facts = facts.rows("Not tried", untried);
+    if layout == Layout::Verbose && !trials.is_empty() {
         let common = command_lines(&options(&explanation.common), "Reproduce  ".len());
         facts.push(
             "Reproduce",
             format!("Replace --why by these options, and add those of a row:\n{common}"),
         );
     }
-    let scores = once(&explanation.baseline).chain(rows.iter().map(|(_, trial)| &trial.score));
-    let shares = scores.map(Score::bad_share).map(|value| Estimate {
-        bar: Some(Bar {
-            point: explanation.point,
-            value,
-            ..Bar::default()
-        }),
-        ..EstimateParts::from(percentage(value)).into()
-    });
-    let estimates = vec![Vec::new(), shares.collect()];
-    (table.with_estimates(estimates), facts)
+    facts
+}
+
+/// Returns the prefix of a row in the HTML report.
+fn name_effect(effect: Effect) -> String {
+    match effect {
+        Effect::Helps => style::pass("Helps"),
+        Effect::MoreErrors | Effect::FewerErrors => MIXED.to_owned(),
+        Effect::NoClearGain => NO_CLEAR_GAIN.to_owned(),
+        Effect::Worse => style::fail(WORSE),
+    }
 }
 
 /// Returns the name of the group of table rows in which `trial` is listed.
 const fn section(trial: &Trial) -> &'static str {
     match (trial.effect, trial.experiment.group) {
-        (Effect::MoreErrors | Effect::FewerErrors, _) => "Mixed",
+        (Effect::MoreErrors | Effect::FewerErrors, _) => MIXED,
         (Effect::NoClearGain, _) => "Others",
+        (Effect::Worse, _) => WORSE,
         (Effect::Helps, Group::Settings) => "Settings",
         (Effect::Helps, Group::View) => "View",
         (Effect::Helps, Group::Policies) => "Policies",
