@@ -41,13 +41,12 @@ for (const plot of document.querySelectorAll('[data-values]')) {
   };
 }
 
-// Each animation starts when it scrolls into view, at the time in its `data-from` attribute.
+// The animation starts when it is unfolded and scrolls into view.
 for (const stage of document.querySelectorAll('.stage')) {
-  stage.parentElement.hidden = false;
+  stage.closest('details')?.removeAttribute('hidden');
   new IntersectionObserver((entries, observer) => {
     if (!entries.some(entry => entry.isIntersecting)) return;
     observer.disconnect();
-    const player = playAnimation(stage, decompressBase64(stage.nextElementSibling.textContent));
-    player.t = Number(stage.dataset.from ?? 0);
+    playAnimation(stage, decompressBase64(stage.nextElementSibling.textContent));
   }).observe(stage);
 }

@@ -1,0 +1,199 @@
+//! Tests the page with invented results. The template can fail only at run time.
+
+use lbsim_runner::results::Results;
+use lbsim_runner::slo::SloVerdict;
+use sim_core::metrics::MetricId;
+use sim_core::metrics::incident::Downtime;
+use sim_core::util::time::SECOND;
+
+use super::*;
+use crate::analysis::comparison::fixtures::results_from_csv;
+use crate::analysis::test_points::{point, results};
+
+/// Renders the content of the page, without its styles and scripts.
+fn render_main(report: &Report) -> String {
+    let page = render(report, |_, _| None);
+    page.split("main>")
+        .nth(1)
+        .expect("a main element")
+        .to_owned()
+}
+
+/// Builds results from rows of CSV that are separated by spaces.
+fn parse(rows: &str) -> Results {
+    results_from_csv(&rows.replace(' ', "\n"))
+}
+
+/// Renders a point that misses the default limit of 10 s on the downtime.
+fn render_downtimes(times_s: [u64; 3], recovered_runs: usize) -> String {
+    let mut report = Report::new(&results(vec![point("", &[])]));
+    report.metrics.shown = vec![MetricId::DowntimeS.metric()];
+    let row = &mut report.rows[0];
+    row.runs = times_s.len();
+    row.set_downtime(
+        Downtime::new(times_s.map(|s| s * SECOND).into(), recovered_runs).expect("runs"),
+    );
+    row.slo.verdict = SloVerdict::Missed;
+    for limit in row.study.slo_limits_for("random") {
+        if limit.name() == MetricId::DowntimeS.name() {
+            row.slo.checks.push((limit, SloVerdict::Missed));
+        }
+    }
+    render_main(&report)
+}
+
+#[track_caller]
+fn assert_shows(page: &str, part: &str) {
+    assert!(page.contains(part), "`{part}` is not in {page}");
+}
+
+/// The last value of a run is the time for which an unfinished request has waited.
+#[test]
+fn names_are_escaped_and_a_growing_value_does_not_dwarf_the_other_bars() {
+    let runs = "policy,latency_ms_p99,success_rate,unfinished_ms_min\n<x>,10,1\nb,20,1\nc,900,1,5";
+    let page = render(&Report::new(&results_from_csv(runs)), |_, _| None);
+    assert!(page.contains("&lt;x&gt;") && !page.contains("<x>"));
+    for percent in ["16.7", "33.3", "100"] {
+        assert!(page.contains(&format!("x2=\"{percent}%")), "{percent}");
+    }
+}
+
+#[test]
+fn the_largest_animation_fills_the_page() {
+    let report = Report::new(&results(vec![point("", &[])]));
+    let page = render(&report, |_, max_bytes| Some(vec![0; max_bytes]));
+    let full = MAX_PAGE_BYTES - 3..=MAX_PAGE_BYTES;
+    assert!(full.contains(&page.len()), "{}", page.len());
+}
+
+#[test]
+fn failed_runs_and_points_without_runs_have_a_page() {
+    for rows in [
+        "policy,latency_ms_p99 a,",
+        "policy,latency_ms_p99 a,10 b,",
+        "servers.0.count,policy,latency_ms_p99 1,a, 2,a,10 3,a,10 3,b,10",
+    ] {
+        let mut results = parse(rows);
+        assert_shows(&render_main(&Report::new(&results)), "1 run failed");
+
+        for point in &mut results.points {
+            point.runs.clear();
+        }
+        assert_shows(&render_main(&Report::new(&results)), "<b>-</b>");
+    }
+}
+
+#[test]
+fn a_large_sweep_shows_every_point_and_folds_the_minor_metrics() {
+    let mut rows = vec!["x,y,policy,latency_ms_p99,latency_ms_mean".to_owned()];
+    rows.extend((0..400).map(|index| format!("{},{},a,77,11", index / 20, index % 20)));
+    let page = render_main(&Report::new(&parse(&rows.join(" "))));
+
+    let (open, folded) = page.split_once("<details").expect("a folded part");
+    assert_eq!(open.matches("<b>77</b>").count(), 400);
+    assert_eq!(folded.matches("<b>11</b>").count(), 400);
+}
+
+#[test]
+fn bars_have_colors_only_if_policies_are_compared() {
+    for (rows, expected) in [
+        ("policy,latency_ms_p99 adaptive,10 random,20", 2),
+        ("policy,latency_ms_p99 adaptive,10", 0),
+        ("design,policy,latency_ms_p99 gossip,a,10 broadcast,a,20", 0),
+    ] {
+        let page = render_main(&Report::new(&parse(rows)));
+        assert_eq!(page.matches("stroke=").count(), expected, "{rows}");
+    }
+}
+
+#[test]
+fn the_headers_name_the_first_row_and_explain_the_view_age() {
+    let mut results = parse("design,policy,view_age_ms_p50 u,a,9 u,a,9 v,a,5 v,a,5");
+    results.extra_metrics = vec![MetricId::ViewAgeMsP50.metric()];
+    let page = render_main(&Report::new(&results));
+    for part in [
+        "difference <small>from v<",
+        "view age <small>age of",
+        ">mean latency<",
+    ] {
+        assert_shows(&page, part);
+    }
+}
+
+#[test]
+fn a_capacity_limit_is_highlighted_and_says_if_the_tested_range_ends_there() {
+    let size = "servers.0.count";
+    let load = "workload.arrivals.poisson.rate";
+    for (key, [first, second, third], answer, caveat) in [
+        (size, [1.0, 1.0, 1.0], 1, Some("the smallest size tested")),
+        (size, [0.9, 1.0, 1.0], 2, None),
+        (size, [0.9, 0.9, 1.0], 3, Some("the largest size tested")),
+        (load, [1.0, 1.0, 1.0], 3, Some("the highest load tested")),
+    ] {
+        let rows = format!(
+            "{key},policy,latency_ms_p99,success_rate 1,a,1,{first} 2,a,2,{second} 3,a,3,{third}"
+        );
+        let page = render_main(&Report::new(&parse(&rows)));
+        for value in 1..=3 {
+            let is_highlighted = page.contains(&format!("chosen\"><b>{value} ms"));
+            assert_eq!(is_highlighted, value == answer, "{rows}");
+        }
+        match caveat {
+            Some(caveat) => assert_shows(&page, caveat),
+            None => assert!(!page.contains("size tested")),
+        }
+    }
+}
+
+#[test]
+fn a_downtime_shows_the_worst_run_if_only_some_runs_miss_the_limit() {
+    for (times_s, recovered_runs, cell, sidebar) in [
+        (
+            [10, 20, 30],
+            3,
+            "30 s</b> <small>(worst run; median 20 s)",
+            "30 s<",
+        ),
+        ([11, 20, 30], 3, "20 s</b> <small>(11-30)", "30 s<"),
+        (
+            [0, 0, 30],
+            2,
+            "30 s</b> <small>(worst run, not recovered; median 0 s)",
+            "&gt; 30 s, not recovered",
+        ),
+        (
+            [11, 30, 30],
+            1,
+            "(not recovered in 2 of 3 runs)",
+            "&gt; 30 s",
+        ),
+        ([30, 30, 30], 0, "(not recovered)", "&gt; 30 s"),
+    ] {
+        let page = render_downtimes(times_s, recovered_runs);
+        assert_shows(&page, "downtime <small>time outside the SLO");
+        assert_shows(&page, cell);
+        assert_shows(&page, &format!("<small>worst run: {sidebar}"));
+    }
+}
+
+#[test]
+fn the_queues_get_a_check_only_if_the_service_has_recovered() {
+    for (recovered_runs, sign) in [(3, '✓'), (2, '?'), (0, '?')] {
+        let page = render_downtimes([30; 3], recovered_runs);
+        assert_shows(&page, &format!("{sign}</i>no growing queues"));
+    }
+}
+
+#[test]
+fn the_command_of_a_gate_is_run() {
+    let slo = "slo.latency_ms_p99 = '<= 100'";
+    for (changes, axis, expected) in [
+        (slo, None, "lbsim run"),
+        (slo, Some("seed"), "lbsim sweep"),
+        ("", None, "lbsim sweep"),
+    ] {
+        let mut report = Report::new(&results(vec![point(changes, &[])]));
+        report.axes.extend(axis.map(str::to_owned));
+        assert_eq!(command_words(&report, None)[0], expected);
+    }
+}
