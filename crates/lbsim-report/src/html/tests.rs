@@ -124,7 +124,7 @@ fn the_headers_name_the_first_row_and_explain_the_view_age() {
 fn a_capacity_limit_is_highlighted_and_says_if_the_tested_range_ends_there() {
     let size = "servers.0.count";
     let load = "workload.arrivals.poisson.rate";
-    for (key, [first, second, third], answer, caveat) in [
+    for (key, [first, second, third], limit, caveat) in [
         (size, [1.0, 1.0, 1.0], 1, Some("the smallest size tested")),
         (size, [0.9, 1.0, 1.0], 2, None),
         (size, [0.9, 0.9, 1.0], 3, Some("the largest size tested")),
@@ -136,7 +136,7 @@ fn a_capacity_limit_is_highlighted_and_says_if_the_tested_range_ends_there() {
         let page = render_main(&Report::new(&parse(&rows)));
         for value in 1..=3 {
             let is_highlighted = page.contains(&format!("chosen\"><b>{value} ms"));
-            assert_eq!(is_highlighted, value == answer, "{rows}");
+            assert_eq!(is_highlighted, value == limit, "{rows}");
         }
         match caveat {
             Some(caveat) => assert_shows(&page, caveat),
