@@ -140,13 +140,17 @@ pub(super) fn rival_documents(fleet: &Fleet, document: &Document) -> [(Document,
         let tables = names.iter().map(|name| (name, Value::default()));
         assign(POLICY, Value::table(tables))
     };
-    let (mut plain, mut ejecting) = (document.clone(), document.clone());
-    let (label, policy) = EJECTING_RIVAL;
+
+    let mut plain = document.clone();
     plain.set([policies(&RIVALS)]);
+
+    let (label, policy) = EJECTING_RIVAL;
+    let mut ejecting = document.clone();
     ejecting.set([
         policies(&[policy]),
         assign("outlier_detection", fleet.ejection()),
     ]);
+
     [
         (plain, RIVALS.map(str::to_owned).to_vec()),
         (ejecting, vec![label.to_owned()]),
@@ -169,13 +173,19 @@ impl SweepFile {
     /// A value of the axis is not a seed, or another axis varies something other than the policy.
     /// All policies must be ranked on the same fleets.
     pub(super) fn fleet_seeds(&self) -> ConfigResult<(usize, Vec<u32>)> {
-        let (mut seeds, mut errors) = ((0, Vec::new()), Vec::<ConfigError>::new());
+        let mut fleet_axis = 0;
+        let mut seeds = Vec::new();
+        let mut errors: Vec<ConfigError> = Vec::new();
+
         for (position, axis) in self.axes.iter().enumerate() {
             for key in &axis.keys {
                 if key.key == FLEET && axis.keys.len() == 1 {
                     let parsed = key.values.iter().map(|value| value.label.parse());
                     match parsed.collect::<Result<Vec<u32>, _>>() {
-                        Ok(values) => seeds = (position, values),
+                        Ok(values) => {
+                            fleet_axis = position;
+                            seeds = values;
+                        }
                         Err(_) => errors.push(
                             key.error(FLEET, "expected seeds such as 0..29")
                                 .allowed(format!("whole numbers from 0 to {}", u32::MAX)),
@@ -189,8 +199,9 @@ impl SweepFile {
                 }
             }
         }
+
         if errors.is_empty() {
-            Ok(seeds)
+            Ok((fleet_axis, seeds))
         } else {
             Err(errors)
         }

@@ -12,7 +12,7 @@ use sim_core::settings::did_you_mean;
 use sim_core::util::format::unique;
 
 use super::audit::SettingsAudit;
-use super::changes::{Change, ChangeValue, POLICY, sweep_error};
+use super::changes::{Change, POLICY, sweep_error};
 use super::file::{PointRule, SweepFile};
 use crate::error::ConfigResult;
 use crate::study::Study;
@@ -162,58 +162,86 @@ impl SweepFile {
         let Some(rule) = &self.baseline else {
             return Ok(());
         };
-        let condition_on = |key: &str| {
-            rule.conditions
-                .iter()
-                .find(|condition| condition.key == key)
-        };
-        let by_label = condition_on(POLICY).is_some_and(|condition| {
+        let names_policy = rule.condition_on(POLICY).is_some_and(|condition| {
+            let labels = condition.labels();
             points
                 .iter()
-                .any(|p| condition.labels().contains(&&*p.label))
+                .any(|point| labels.contains(&point.label.as_str()))
         });
+
         // Identifies the points that share a baseline: they agree on every axis that the rule does
         // not name, and on the policy unless the rule names one.
         let group_key = |point: &PlannedPoint| {
-            let axes = self.axes.iter().zip(self.value_indices(point.combination));
-            let free =
-                axes.filter(|(axis, _)| axis.keys.iter().all(|k| condition_on(&k.key).is_none()));
-            let free: Vec<usize> = free.map(|(_, value)| value).collect();
-            (free, (!by_label).then_some(point.position))
+            let free_values = self.values_outside_rule(rule, point.combination);
+            let policy = (!names_policy).then_some(point.position);
+            (free_values, policy)
         };
+
         let mut baselines = BTreeMap::new();
         for (number, point) in (0..).zip(points.iter()) {
             let values = self.value_indices(point.combination);
-            if self.matches(rule, &values, PolicyMatch::Label(&point.label))
-                && baselines.insert(group_key(point), number).is_some()
-            {
+            if !self.matches(rule, &values, PolicyMatch::Label(&point.label)) {
+                continue;
+            }
+
+            let earlier_match = baselines.insert(group_key(point), number);
+            if earlier_match.is_some() {
                 let message = ErrorMessage::new("matches several points")
                     .help("also name the other keys of its [[zip]]");
                 return Err(vec![sweep_error("baseline", Some(&rule.location), message)]);
             }
         }
         if baselines.is_empty() && !self.is_narrowed {
-            let describe = |point: &PlannedPoint| {
-                let axes = self
-                    .coordinates(point.combination)
-                    .filter(|(key, _)| *key != POLICY);
-                let all = axes
-                    .chain([(POLICY, &*point.label)])
-                    .filter(|(key, _)| condition_on(key).is_some());
-                all.map(|(key, text)| format!("{key} = {text}"))
-                    .collect::<Vec<_>>()
-                    .join(" and ")
-            };
-            let examples: BTreeSet<String> = points.iter().map(describe).collect();
-            let examples: Vec<String> = examples.into_iter().take(MAX_EXAMPLES).collect();
-            let message = ErrorMessage::new("matches no combination of the sweep")
-                .allowed(format!("for example {}", examples.join(", or ")));
-            return Err(vec![sweep_error("baseline", Some(&rule.location), message)]);
+            return Err(vec![self.unmatched_baseline_error(rule, points)]);
         }
+
         for point in points {
             point.baseline = baselines.get(&group_key(point)).copied();
         }
         Ok(())
+    }
+
+    /// Returns the value indices of `combination` on the axes that `rule` does not name.
+    fn values_outside_rule(&self, rule: &PointRule, combination: u64) -> Vec<usize> {
+        let mut values = Vec::new();
+        for (axis, value) in self.axes.iter().zip(self.value_indices(combination)) {
+            let is_named = axis
+                .keys
+                .iter()
+                .any(|varied| rule.condition_on(&varied.key).is_some());
+            if !is_named {
+                values.push(value);
+            }
+        }
+        values
+    }
+
+    /// Creates the error for a `baseline` rule that matches no point, with rules that would match.
+    fn unmatched_baseline_error(&self, rule: &PointRule, points: &[PlannedPoint]) -> ConfigError {
+        let mut matching_rules = BTreeSet::new();
+        for point in points {
+            let conditions: Vec<String> = self
+                .coordinates(point.combination)
+                .filter(|(key, _)| *key != POLICY)
+                .chain([(POLICY, point.label.as_str())])
+                .filter(|(key, _)| rule.condition_on(key).is_some())
+                .map(|(key, label)| format!("{key} = {label}"))
+                .collect();
+            matching_rules.insert(conditions.join(" and "));
+        }
+
+        let examples: Vec<String> = matching_rules.into_iter().take(MAX_EXAMPLES).collect();
+        let message = ErrorMessage::new("matches no combination of the sweep")
+            .allowed(format!("for example {}", examples.join(", or ")));
+        sweep_error("baseline", Some(&rule.location), message)
+    }
+}
+
+impl PointRule {
+    fn condition_on(&self, key: &str) -> Option<&Change> {
+        self.conditions
+            .iter()
+            .find(|condition| condition.key == key)
     }
 }
 
@@ -315,10 +343,13 @@ impl<'f> ErrorList<'f> {
             baseline,
             ..
         } = self.file;
+
         for (rule, used) in include.iter().chain(exclude).zip(&self.used) {
-            let conditions = rule.conditions.iter();
-            let condition_errors = conditions.flat_map(|c| self.check_condition(&rule.path, c));
-            let condition_errors: Vec<ConfigError> = condition_errors.collect();
+            let condition_errors: Vec<ConfigError> = rule
+                .conditions
+                .iter()
+                .flat_map(|condition| self.check_condition(&rule.path, condition))
+                .collect();
             if condition_errors.is_empty() && !used && !self.file.is_narrowed {
                 let message = ErrorMessage::new("matches no combination of the sweep")
                     .help("these values never occur together; remove the rule");
@@ -326,6 +357,7 @@ impl<'f> ErrorList<'f> {
             }
             errors.extend(condition_errors);
         }
+
         for condition in baseline.iter().flat_map(|rule| &rule.conditions) {
             errors.extend(self.check_condition("baseline", condition));
             if condition.values.len() > 1 {
@@ -334,6 +366,7 @@ impl<'f> ErrorList<'f> {
                 errors.push(sweep_error("baseline", Some(condition.location()), message));
             }
         }
+
         if errors.is_empty() && points == 0 {
             let (key, rule) = match (include.first(), exclude.first()) {
                 (Some(rule), _) => ("include", Some(rule)),
@@ -344,6 +377,7 @@ impl<'f> ErrorList<'f> {
                 .help("remove an [[exclude]] rule, or add an [[include]] rule");
             errors.push(sweep_error(key, rule.map(|rule| &rule.location), message));
         }
+
         errors
     }
 
@@ -353,62 +387,77 @@ impl<'f> ErrorList<'f> {
     /// message then names the first such values, as in `(with nodes.count = 4)`.
     fn with_context(&self, repeated: &RepeatedError) -> ConfigError {
         let mut error = repeated.error.clone();
-        let axes = || self.file.axes.iter().enumerate();
-        let span = error
-            .span
-            .clone()
-            .filter(|_| error.origin == Origin::Overlay);
-        // If the error is located in a value of an axis, the index of that axis and of that value.
-        let culprit = span.and_then(|span| {
-            axes().find_map(|(i, axis)| {
-                let within = |value: &usize| {
-                    let mut places = axis
-                        .keys
-                        .iter()
-                        .filter(|key| key.is_in_file())
-                        .map(|key| &key.values[*value].value().location.span);
-                    places.any(|place| place.start <= span.start && span.end <= place.end)
-                };
-                Some((i, (0..axis.keys[0].values.len()).find(within)?))
-            })
+        let is_from_option = self.file.keys().any(|key| {
+            !key.arguments.is_empty() && error.origin == Origin::Option(key.option.clone())
         });
-        let has_value = |combination: &&u64| {
-            culprit
-                .is_none_or(|(axis, value)| self.file.value_indices(**combination)[axis] == value)
-        };
-        let mut options = self.file.keys().filter(|key| !key.arguments.is_empty());
-        if !options.any(|key| error.origin == Origin::Option(key.option.clone()))
-            && repeated.count < self.visited.iter().filter(has_value).count()
-        {
-            let varied = axes()
-                .zip(self.file.value_indices(repeated.first_combination))
-                .filter(|((i, axis), _)| {
-                    culprit.is_none_or(|(culprit_axis, _)| culprit_axis != *i)
-                        && axis.keys[0].values.len() > 1
-                });
-            let context = varied.flat_map(|((_, axis), value)| {
-                axis.keys
-                    .iter()
-                    .map(move |key| format!("{} = {}", key.key, key.values[value].label))
-            });
-            let context = context.collect::<Vec<_>>().join(", ");
-            error.problem = format!("{} (with {context})", error.problem);
+        if is_from_option {
+            return error;
         }
+
+        // The other axes do not matter if every combination with the faulty value has the error.
+        let faulty_value = self.find_axis_value(&error);
+        let possible_count = match faulty_value {
+            Some((axis, value)) => self
+                .visited
+                .iter()
+                .filter(|&&combination| self.file.value_indices(combination)[axis] == value)
+                .count(),
+            None => self.visited.len(),
+        };
+        if repeated.count >= possible_count {
+            return error;
+        }
+
+        let faulty_axis = faulty_value.map(|(axis, _)| axis);
+        let values = self.file.value_indices(repeated.first_combination);
+        let mut context = Vec::new();
+        for (index, axis) in self.file.axes.iter().enumerate() {
+            if faulty_axis == Some(index) || axis.keys[0].values.len() <= 1 {
+                continue;
+            }
+            for key in &axis.keys {
+                context.push(format!("{} = {}", key.key, key.values[values[index]].label));
+            }
+        }
+
+        error.problem = format!("{} (with {})", error.problem, context.join(", "));
         error
+    }
+
+    /// If `error` is located in a value of an axis, returns the indices of that axis and value.
+    fn find_axis_value(&self, error: &ConfigError) -> Option<(usize, usize)> {
+        if error.origin != Origin::Overlay {
+            return None;
+        }
+        let span = error.span.as_ref()?;
+
+        for (axis_index, axis) in self.file.axes.iter().enumerate() {
+            for value_index in 0..axis.keys[0].values.len() {
+                for key in axis.keys.iter().filter(|key| key.is_in_file()) {
+                    let place = &key.values[value_index].value().location.span;
+                    if place.start <= span.start && span.end <= place.end {
+                        return Some((axis_index, value_index));
+                    }
+                }
+            }
+        }
+        None
     }
 
     /// Returns errors if a condition of a rule names a key or a value that no point has.
     fn check_condition(&self, rule: &str, condition: &Change) -> Vec<ConfigError> {
         let key = &condition.key;
         let path = format!("{rule}.{key}");
+
         let axis = self.file.keys().find(|axis| axis.key == *key);
         if axis.is_none() && key != POLICY {
-            let keys = self
+            let keys: Vec<&str> = self
                 .file
                 .keys()
-                .map(|key| key.key.as_str())
-                .filter(|key| *key != POLICY);
-            let keys: Vec<&str> = keys.chain([POLICY]).collect();
+                .map(|axis| axis.key.as_str())
+                .filter(|key| *key != POLICY)
+                .chain([POLICY])
+                .collect();
             let error = condition
                 .error(&path, "no axis has this key")
                 .allowed(keys.join(", "));
@@ -417,30 +466,33 @@ impl<'f> ErrorList<'f> {
                 ..error
             }];
         }
-        let policies = self.policies.iter().filter(|_| key == POLICY);
-        let known = axis.map(Change::labels).unwrap_or_default();
-        let known = unique(known.into_iter().chain(policies.map(String::as_str)));
+
+        let mut labels = axis.map(Change::labels).unwrap_or_default();
+        if key == POLICY {
+            labels.extend(self.policies.iter().map(String::as_str));
+        }
+        let known = unique(labels.into_iter());
         // `known` is empty if no scenario could be parsed. The names of policies cannot be checked
         // in that case.
-        let is_unknown =
-            |text: &str| !self.file.is_narrowed && !known.is_empty() && !known.contains(&text);
-        let unknown = condition
-            .values
-            .iter()
-            .filter(|value| is_unknown(&value.label));
-        let error = |value: &ChangeValue| {
-            let error = sweep_error(
-                &path,
-                Some(&value.value().location),
-                ErrorMessage::new("the axis does not have this value"),
-            );
+        if self.file.is_narrowed || known.is_empty() {
+            return Vec::new();
+        }
+
+        let mut errors = Vec::new();
+        for value in &condition.values {
+            if known.contains(&value.label.as_str()) {
+                continue;
+            }
+
+            let message = ErrorMessage::new("the axis does not have this value");
+            let error = sweep_error(&path, Some(&value.value().location), message);
             let allowed = format!("a value of the axis: {}", known.join(", "));
-            ConfigError {
+            errors.push(ConfigError {
                 fix: did_you_mean(&value.label, &known),
                 ..error.allowed(allowed)
-            }
-        };
-        unknown.map(error).collect()
+            });
+        }
+        errors
     }
 }
 

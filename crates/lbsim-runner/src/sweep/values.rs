@@ -99,6 +99,8 @@ fn list_range(start: Quantity, end: &str, step: &str) -> Result<Vec<String>, Str
     };
     let last = parse(end, "end")?;
     let has_whole_ends = unit == Unit::None && first.fract() == 0.0 && last.fract() == 0.0;
+
+    // Each value is the previous value times `factor`, plus `increment`.
     let (factor, increment) = match step.strip_prefix('x') {
         Some(factor) => match factor.parse::<f64>() {
             Ok(factor) if factor > 1.0 && first > 0.0 => (factor, 0.0),
@@ -115,6 +117,7 @@ fn list_range(start: Quantity, end: &str, step: &str) -> Result<Vec<String>, Str
     if last <= first || first * factor + increment <= first {
         return Err("the range must ascend, with a step above 0".into());
     }
+
     let mut texts = Vec::new();
     let mut exact = first;
     while exact <= last + END_TOLERANCE * (last - first) {
@@ -129,13 +132,16 @@ fn list_range(start: Quantity, end: &str, step: &str) -> Result<Vec<String>, Str
         texts.push(Quantity { number, unit }.to_text());
         exact = exact * factor + increment;
     }
+
+    // Rounding can make neighboring values equal.
     texts.dedup();
     Ok(texts)
 }
 
 /// Splits a command-line argument at the commas that are outside brackets and quotes.
 pub fn split_list(text: &str) -> Vec<&str> {
-    let (mut depth, mut quote) = (0, None);
+    let mut depth = 0;
+    let mut quote = None;
     let parts = text.split(|character| {
         match (quote, character) {
             (Some(open), _) if open == character => quote = None,
