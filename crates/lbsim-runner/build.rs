@@ -34,50 +34,61 @@ fn main() {
 fn build() -> Result<(), String> {
     println!("cargo::rerun-if-changed=build.rs");
     let cargo_var = |name| var(name).expect("cargo names the folder");
-    let package = cargo_var("CARGO_MANIFEST_DIR");
+    let package = PathBuf::from(cargo_var("CARGO_MANIFEST_DIR"));
+
     // A published package has its own copy of `data`. In the repository, `data` is a symbolic link,
     // which not every platform follows.
-    let data = ["data", "../../data"].map(|data| Path::new(&package).join(data));
-    let data = data
-        .iter()
-        .find(|data| data.is_dir())
+    let data = [package.join("data"), package.join("../../data")]
+        .into_iter()
+        .find(|path| path.is_dir())
         .expect("the folder data");
+
     // In a published package these directories are missing, and the version identifies the engine.
     let mut engine = 0;
-    for directory in ENGINE_SOURCES.map(|directory| Path::new(&package).join(directory)) {
+    for source in ENGINE_SOURCES {
+        let directory = package.join(source);
         println!("cargo::rerun-if-changed={}", directory.display());
         engine ^= digest(&directory)?;
     }
     println!("cargo::rustc-env=LBSIM_ENGINE={engine:016x}");
-    let mut names = FILES.map(str::to_owned).to_vec();
+
     let is_for_web = cargo_var("CARGO_CFG_TARGET_FAMILY") == "wasm";
-    let mut scenarios = String::new();
+    let mut entries = Vec::new();
+    for name in list_embedded_files(&data, is_for_web)? {
+        let path = data.join(&name).display().to_string();
+        entries.push(format!("({name:?}, include_bytes!({path:?})),\n"));
+    }
+
+    let path = Path::new(&cargo_var("OUT_DIR")).join("data.rs");
+    let code = format!("&[{}]", entries.concat());
+    fs::write(&path, code).map_err(describe_error("write", &path))
+}
+
+/// Returns the sorted paths of the files to embed, relative to `data`.
+fn list_embedded_files(data: &Path, is_for_web: bool) -> Result<Vec<String>, String> {
+    let mut names = FILES.map(str::to_owned).to_vec();
+    let mut scenario_texts = String::new();
+
     for directory in DIRECTORIES {
         println!("cargo::rerun-if-changed={}", data.join(directory).display());
         for path in list(&data.join(directory))? {
             if path.is_dir() {
                 continue;
             }
+
             let file = path.file_name().expect("a file").to_string_lossy();
             let name = format!("{directory}/{file}");
-            if directory == DIRECTORIES[0] {
-                scenarios += &read(&path)?;
-            } else if is_for_web && !scenarios.contains(&format!("\"../{name}\"")) {
+            if directory == "scenarios" {
+                scenario_texts += &read(&path)?;
+            } else if is_for_web && !scenario_texts.contains(&format!("\"../{name}\"")) {
                 continue;
             }
             names.push(name);
         }
     }
+
     names.sort();
-    let file = |name: &String| {
-        format!(
-            "({name:?}, include_bytes!({:?})),\n",
-            data.join(name).display().to_string()
-        )
-    };
-    let files: String = names.iter().map(file).collect();
-    let path = Path::new(&cargo_var("OUT_DIR")).join("data.rs");
-    fs::write(&path, format!("&[{files}]")).map_err(describe_error("write", &path))
+    Ok(names)
 }
 
 /// Returns a function for `map_err` that adds the operation and the path to an I/O error.
@@ -110,24 +121,32 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
 
 /// Returns the FNV-1a hash of the production code below a directory, or 0 if the directory is missing.
 fn digest(directory: &Path) -> Result<u64, String> {
+    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const FNV_PRIME: u64 = 0x0100_0000_01b3;
+
     if !directory.is_dir() {
         return Ok(0);
     }
+
     let mut paths = list(directory)?;
     paths.retain(|path| {
         TEST_NAMES
             .iter()
             .all(|name| path.file_stem() != Some(name.as_ref()))
     });
-    paths.iter().try_fold(0xcbf2_9ce4_8422_2325, |sum, path| {
+
+    let mut hash = FNV_OFFSET_BASIS;
+    for path in &paths {
         let bytes = if path.is_dir() {
             digest(path)?.to_le_bytes().to_vec()
         } else {
             production_code(&read(path)?).into_bytes()
         };
-        let add = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        Ok(bytes.iter().fold(sum, add))
-    })
+        for byte in bytes {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+        }
+    }
+    Ok(hash)
 }
 
 /// Returns a source file without its comment lines and its inline tests.

@@ -66,32 +66,30 @@ const LEGEND: &str = r##"<g transform="translate(25 358)">
 fn main() -> Result<(), Box<dyn Error>> {
     let path = std::env::args().nth(1).ok_or("usage: herding FILE.svg")?;
     let tour: toml::Table = files::embedded_text("tour.toml").parse()?;
-    let text = tour["scenarios"]["stale-views"].as_str();
-    let text = text.ok_or("the scenario is not a text")?;
+    let scenario = tour["scenarios"]["stale-views"]
+        .as_str()
+        .ok_or("the scenario is not a text")?;
+
     let mut runs = Vec::new();
     for (policy, ..) in PANELS {
-        let overrides = [("policy", policy), ("on_no_server", "queue")];
-        let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let study = Study::parse(text, &overrides, &|_| Err("no files".to_owned()));
-        let study = study.map_err(|errors| format!("{errors:?}"))?;
-        let options = Options {
-            frame_ns: Some(FRAME_NS),
-            cluster_frames: true,
-            ..Options::default()
-        };
-        let run = simulate(study.first(), 0, options, &|_| {})?;
-        let p99_ms = RunMetrics::from_result(study.first(), &run).value(MetricId::LatencyMsP99);
-        let p99_ms = p99_ms.ok_or("no responses")?;
-        let counts_queue = study.first().policy.counts_reported_queue();
-        runs.push((run.frames[SHOWN].to_vec(), p99_ms, counts_queue));
+        runs.push(simulate_panel(scenario, policy)?);
     }
-    let servers = runs.iter().flat_map(|run| &run.0).flat_map(|f| &f.servers);
-    let max_load = servers.map(|server| server.active + server.waiting).max();
+
+    let max_load = runs
+        .iter()
+        .flat_map(|run| &run.frames)
+        .flat_map(|frame| &frame.servers)
+        .map(|server| server.active + server.waiting)
+        .max();
     let request_height = QUEUE_HEIGHT / f64::from(max_load.unwrap_or(1));
 
     let mut svg = START.to_owned();
     for (((policy, class, caption), run), x) in PANELS.iter().zip(&runs).zip([25, 425]) {
-        let (frames, p99_ms, counts_queue) = run;
+        let PanelRun {
+            frames,
+            p99_ms,
+            counts_queue,
+        } = run;
         writeln!(svg, r#"<g class="{class}" transform="translate({x})">"#)?;
         writeln!(svg, r#"<text class="strong" y="30">{policy}</text>"#)?;
         writeln!(svg, r#"<text y="50">{caption}</text>"#)?;
@@ -103,7 +101,41 @@ fn main() -> Result<(), Box<dyn Error>> {
             p99_ms / 1_000.0
         )?;
     }
+
     Ok(std::fs::write(path, svg + LEGEND)?)
+}
+
+/// What a panel shows of the run of its policy.
+struct PanelRun {
+    frames: Vec<Frame>,
+    p99_ms: f64,
+    /// Whether the policy counts a server's reported queue as load.
+    counts_queue: bool,
+}
+
+fn simulate_panel(scenario_text: &str, policy: &str) -> Result<PanelRun, Box<dyn Error>> {
+    let overrides = [
+        ("policy".to_owned(), policy.to_owned()),
+        ("on_no_server".to_owned(), "queue".to_owned()),
+    ];
+    let study = Study::parse(scenario_text, &overrides, &|_| Err("no files".to_owned()))
+        .map_err(|errors| format!("{errors:?}"))?;
+
+    let options = Options {
+        frame_ns: Some(FRAME_NS),
+        cluster_frames: true,
+        ..Options::default()
+    };
+    let run = simulate(study.first(), 0, options, &|_| {})?;
+    let p99_ms = RunMetrics::from_result(study.first(), &run)
+        .value(MetricId::LatencyMsP99)
+        .ok_or("no responses")?;
+
+    Ok(PanelRun {
+        frames: run.frames[SHOWN].to_vec(),
+        p99_ms,
+        counts_queue: study.first().policy.counts_reported_queue(),
+    })
 }
 
 /// Returns the x coordinate of the center of one of `count` items in a panel.
@@ -139,7 +171,9 @@ fn count(frame: &Frame, kind: MessageKind, server: usize, is_node: impl Fn(usize
 
 /// Draws the nodes, and a line to each server whose dots grow with the requests on it.
 fn draw_nodes(svg: &mut String, frames: &[Frame]) -> fmt::Result {
-    let (nodes, servers) = (frames[0].cluster.nodes.len(), frames[0].servers.len());
+    let nodes = frames[0].cluster.nodes.len();
+    let servers = frames[0].servers.len();
+
     for node in 0..nodes {
         let x = center(node, nodes);
         for server in 0..servers {
@@ -157,6 +191,7 @@ fn draw_nodes(svg: &mut String, frames: &[Frame]) -> fmt::Result {
                 animated(("path", &line), "stroke-width", frames, width)
             )?;
         }
+
         writeln!(
             svg,
             r#"<rect class="box" x="{}" y="62" width="42" height="28" rx="5"/><text class="ink middle" x="{x}" y="81">LB {node}</text>"#,
@@ -176,6 +211,7 @@ fn draw_servers(
 ) -> fmt::Result {
     let servers = frames[0].servers.len();
     let y = |load: u32| SERVERS_Y - (f64::from(load) * request_height).min(QUEUE_HEIGHT);
+
     for server in 0..servers {
         let x = center(server, servers);
         let column = |class| format!(r#"class="{class}" x1="{x}" x2="{x}" y1="{SERVERS_Y}""#);
@@ -184,6 +220,7 @@ fn draw_servers(
             r##"class="heart" href="#heart" x="{x}" y="{}""##,
             SERVERS_Y + 30.0
         );
+
         let believed = |frame: &Frame| frame.cluster.nodes[0].view[server];
         let elements = [
             animated(("line", &column("queued")), "y2", frames, |frame| {
@@ -200,6 +237,7 @@ fn draw_servers(
             }),
         ];
         writeln!(svg, "{}", elements.concat())?;
+
         if !counts_queue {
             let label = format!(r##"href="#full" x="{x}" y="{}""##, SERVERS_Y + 17.0);
             let opacity = |frame: &Frame| f64::from(believed(frame).status == BelievedStatus::Full);
@@ -207,6 +245,7 @@ fn draw_servers(
             writeln!(svg, "{label}")?;
         }
     }
+
     writeln!(
         svg,
         r#"<path class="box" d="M0 {SERVERS_Y}h{PANEL_WIDTH}"/>"#

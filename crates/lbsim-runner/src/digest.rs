@@ -25,7 +25,8 @@ pub fn value_digest(value: &impl Serialize) -> String {
 /// Fails if the file cannot be opened or read.
 pub fn file_digest(path: &Path) -> io::Result<String> {
     let mut file = files::open(path)?;
-    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 1 << 16]);
+    let mut hasher = Sha256::new();
+    let mut buffer = vec![0; 1 << 16];
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok(to_hex(hasher)),

@@ -45,19 +45,23 @@ impl PeriodicWork {
         let (length_s, requests) = estimate_size(scenario);
         let servers = f64::from(scenario.server_count());
         let nodes = f64::from(scenario.nodes.count);
+
         let checks = match scenario.health.health_checks {
             Some(checks) if !matches!(checks.next, NextCheck::Reconnect(_)) => {
-                let subset = scenario.subset.map_or(u32::MAX, SubsetConfig::size);
-                servers.min(subset.into()) * nodes * length_s / seconds(checks.interval_ns)
+                let subset_size = scenario.subset.map_or(u32::MAX, SubsetConfig::size);
+                let servers_per_node = servers.min(subset_size.into());
+                servers_per_node * nodes * length_s / seconds(checks.interval_ns)
             }
             _ => 0.0,
         };
+
         let interval_s = seconds(scenario.heartbeat.interval_ns);
         let intervals = f64::from(scenario.heartbeat.is_on) * length_s / interval_s;
         let on_time = intervals.min(count_intervals_on_time(scenario, checks));
         // In an `on_time` interval, the engine simulates every heartbeat. In other intervals, it
         // simulates only each server's newest heartbeat, and only when a request starts or ends.
         let heartbeats = servers * intervals.min(on_time + 2.0 * requests);
+
         // Sending a heartbeat takes one control step, and receiving it takes another. Control steps
         // happen at most once per `quantum_ns`, however many messages are due.
         let senders = if scenario.heartbeat.is_polled() {
@@ -67,6 +71,7 @@ impl PeriodicWork {
         };
         let quanta = length_s / seconds(scenario.engine.quantum_ns);
         let steps = quanta.min(2.0 * senders * on_time + checks);
+
         let heartbeat_ns = SEND_NS + RECEIVE_NS * f64::from(scenario.heartbeat_receivers());
         Self {
             heartbeats,
@@ -81,7 +86,8 @@ impl PeriodicWork {
     ///
     /// Returns `None` if simulating these messages takes less than 30 s in total.
     pub fn total_if_slow(runs: impl IntoIterator<Item = Self>, replications: u32) -> Option<Self> {
-        let (mut total, count) = (Self::default(), f64::from(replications));
+        let count = f64::from(replications);
+        let mut total = Self::default();
         for run in runs {
             if run.heartbeats + run.checks >= MIN_MESSAGES_PER_REQUEST * run.requests {
                 total.heartbeats += count * run.heartbeats;
@@ -90,6 +96,7 @@ impl PeriodicWork {
                 total.cost_ns += count * run.cost_ns;
             }
         }
+
         (total.cost_ns >= MIN_SLOW_NS).then_some(total)
     }
 }

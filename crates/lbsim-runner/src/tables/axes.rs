@@ -24,12 +24,14 @@ pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
         name: format!("{key}{suffix}"),
         cells: texts.iter().map(|text| cell(text)).collect(),
     };
+
     let is_number = |text: &str| text.parse().is_ok_and(f64::is_finite);
     let numbers: Vec<&str> = texts
         .iter()
         .copied()
         .filter(|text| is_number(text))
         .collect();
+
     let mut columns = Vec::new();
     if SIZE_KEYS.iter().any(|size| size.name == key) {
         columns.push(column("_text", &str::to_owned));
@@ -50,12 +52,20 @@ pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
             }));
         }
     }
-    for unit in unique(texts.iter().filter_map(|text| Some(quantity(text)?.0))) {
+
+    let units = unique(
+        texts
+            .iter()
+            .filter_map(|text| quantity(text))
+            .map(|(unit, _)| unit),
+    );
+    for unit in units {
         columns.push(column(unit, &|text| match quantity(text) {
             Some((other, number)) if other == unit => float_cell(Some(number)),
             _ => String::new(),
         }));
     }
+
     columns
 }
 

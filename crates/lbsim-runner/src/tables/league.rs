@@ -74,6 +74,7 @@ fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
         "harmed",
         "too_short",
     ])?;
+
     for (seed, scores) in &league.fleets {
         for score in scores {
             let comparison = Comparison::new(score, scores);

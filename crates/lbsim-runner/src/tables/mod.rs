@@ -127,6 +127,7 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
         ("quantiles.csv", Box::new(write_quantiles_csv)),
         ("latency.hlog", Box::new(write_histogram_log)),
     ];
+
     if results.points.iter().any(|point| point.baseline.is_some()) {
         files.push(("paired.csv", Box::new(write_paired_csv)));
     }
@@ -148,6 +149,7 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
             ));
         }
     }
+
     files
 }
 
@@ -264,35 +266,40 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let keys = [&SIZE_KEYS[..], &RUN_KEYS].concat();
     let names = column_names(&keys, &metrics, &POINT_SUFFIXES[..1]);
     let mut table = Table::new(results, &names, out)?;
+
     for (number, point) in results.points.iter().enumerate() {
-        let (start, verdict, too_short) = (
-            identifying_cells(&point.study.name, &point.scenario, &point.policy),
-            point
-                .verdict()
-                .map_or_else(String::new, |verdict| verdict.to_string()),
-            point.too_short(),
-        );
+        let point_cells = identifying_cells(&point.study.name, &point.scenario, &point.policy);
+        let verdict = point
+            .verdict()
+            .map_or_else(String::new, |verdict| verdict.to_string());
+        let too_short = point.too_short();
         let mut censor = Censor::new(point);
+
         for run in &point.runs {
             let values = run.outcome.as_ref().ok();
             censor.select_run(values);
-            let mut cells = start.clone();
+
+            let (status, error, warmup) = match &run.outcome {
+                Ok(_) => ("ok", String::new(), seconds_cell(point.scenario.warmup_ns)),
+                Err(error) => ("failed", error.clone(), String::new()),
+            };
+            let mut cells = point_cells.clone();
+            // These cells follow the order of `RUN_KEYS`.
             cells.extend([
                 run.replication.to_string(),
-                if values.is_some() { "ok" } else { "failed" }.to_owned(),
-                run.outcome.as_ref().err().cloned().unwrap_or_default(),
+                status.to_owned(),
+                error,
                 seconds_cell(point.scenario.duration_ns),
-                values.map_or_else(String::new, |_| seconds_cell(point.scenario.warmup_ns)),
+                warmup,
                 verdict.clone(),
                 too_short.to_string(),
             ]);
+
             for &metric in &metrics {
-                let located = values.zip(MetricIndex::resolve(&point.scenario, metric.into()));
-                let value = located.and_then(|(run, index)| index.estimate_of_run(run));
-                cells.push(number_cell(
-                    value.map(|value| value.mean),
-                    metric.is_integer,
-                ));
+                let index = MetricIndex::resolve(&point.scenario, metric.into());
+                let value = values.and_then(|values| index?.estimate_of_run(values));
+                let mean = value.map(|value| value.mean);
+                cells.push(number_cell(mean, metric.is_integer));
                 if metric.id.can_be_censored() {
                     let is_censored =
                         value.is_some_and(|value| censor.read(metric, value).is_censored());
@@ -302,6 +309,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             table.write_row(number, &cells)?;
         }
     }
+
     table.finish()
 }
 
@@ -328,11 +336,9 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
 fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let metrics = results.without_unused(results.reported_metrics());
     let keys = [&[BASELINE_KEY][..], &PAIRED_KEYS].concat();
-    let mut table = Table::new(
-        results,
-        &column_names(&keys, &metrics, &PAIRED_SUFFIXES),
-        out,
-    )?;
+    let names = column_names(&keys, &metrics, &PAIRED_SUFFIXES);
+    let mut table = Table::new(results, &names, out)?;
+
     for (number, point) in results.points.iter().enumerate() {
         let Some(other) = point.baseline.filter(|other| *other != number) else {
             continue;
@@ -344,6 +350,7 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             point.paired_runs(baseline).len().to_string(),
             (point.too_short() || baseline.too_short()).to_string(),
         ];
+
         for &metric in &metrics {
             let is_censored = [point, baseline].into_iter().any(|point| {
                 point
@@ -351,58 +358,70 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                     .is_some_and(|reading| reading.is_censored())
             });
             let difference = point.difference(baseline, metric);
-            cells.extend(interval_cells(difference.map(|difference| Interval {
+            let interval = difference.map(|difference| Interval {
                 is_lower_bound: is_censored,
                 ..difference.interval
-            })));
-            cells.push(float_cell(
-                difference.and_then(|difference| difference.variance_reduction),
-            ));
+            });
+            let variance_reduction =
+                difference.and_then(|difference| difference.variance_reduction);
+
+            cells.extend(interval_cells(interval));
+            cells.push(float_cell(variance_reduction));
             if metric.id.can_be_censored() {
                 cells.push(is_censored.to_string());
             }
         }
         table.write_row(number, &cells)?;
     }
+
     table.finish()
 }
 
 fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> io::Result<()> {
+    let mut runs = Vec::new();
+    for (number, point) in results.points.iter().enumerate() {
+        runs.extend(point.details().map(|run| (number, point, run)));
+    }
+    // The rows are too many to store, so each pass lists them again.
     let rows = || {
-        let points = results.points.iter().enumerate();
-        let runs =
-            points.flat_map(|(number, point)| point.details().map(move |run| (number, point, run)));
-        runs.flat_map(|(number, point, run)| {
+        runs.iter().flat_map(|&(number, point, run)| {
             (0..(parts.row_count)(run)).map(move |part| (number, point, run, part))
         })
     };
-    let is_used = |column: &&PartColumn| {
+
+    let mut columns: Vec<&PartColumn> = Vec::new();
+    for column in parts.columns {
         let values = rows().map(|(_, point, run, part)| (column.get)(&point.scenario, run, part));
-        results.needs_column(column.feature, values)
-    };
-    let columns: Vec<&PartColumn> = parts.columns.iter().filter(is_used).collect();
-    let name_count = match (parts.has_server_names, results.uses(Feature::Zones)) {
-        (false, _) => 0,
-        (true, false) => 1,
-        (true, true) => 2,
+        if results.needs_column(column.feature, values) {
+            columns.push(column);
+        }
+    }
+
+    // The last name is the server's zone.
+    let name_count = if !parts.has_server_names {
+        0
+    } else if results.uses(Feature::Zones) {
+        SERVER_NAME_KEYS.len()
+    } else {
+        SERVER_NAME_KEYS.len() - 1
     };
     let mut names = column_names(&DETAIL_KEYS, &[], &[]);
     names.extend(columns.iter().map(|column| column.name.to_owned()));
     names.extend(column_names(&SERVER_NAME_KEYS[..name_count], &[], &[]));
     let mut table = Table::new(results, &names, out)?;
+
     for (number, point, run, part) in rows() {
         let mut cells = vec![point.policy.clone(), run.replication.to_string()];
         for column in &columns {
-            cells.push(number_cell(
-                (column.get)(&point.scenario, run, part),
-                column.is_integer,
-            ));
+            let value = (column.get)(&point.scenario, run, part);
+            cells.push(number_cell(value, column.is_integer));
         }
         if parts.has_server_names {
             cells.extend_from_slice(&server_names(&point.scenario, run, part)[..name_count]);
         }
         table.write_row(number, &cells)?;
     }
+
     table.finish()
 }
 
@@ -432,9 +451,12 @@ fn write_histogram_log(results: &Results, mut out: &mut dyn Write) -> io::Result
         )
         .with_max_value_divisor(MILLISECOND as f64)
         .begin_log_with(&mut out, &mut serializer)?;
+
     for (number, point) in results.points.iter().enumerate() {
         let window = point.scenario.window();
-        let [start, length] = [window.start, window.end - window.start].map(Duration::from_nanos);
+        let start = Duration::from_nanos(window.start);
+        let length = Duration::from_nanos(window.end - window.start);
+
         for run in &point.runs {
             let Ok(metrics) = &run.outcome else { continue };
             let tag = format!("point{number}-replication{}", run.replication);
