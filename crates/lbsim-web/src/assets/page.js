@@ -15,6 +15,7 @@ async function copyLink() {
 function initToolbar() {
   $('#examples').onclick = chooseExample;
   document.body.classList.toggle('site', isSite);
+
   $('#undo').onclick = undo;
   document.addEventListener('keydown', event => {
     if (event.key !== 'z' || !(event.ctrlKey || event.metaKey) || isStory()) return;
@@ -23,10 +24,12 @@ function initToolbar() {
     event.preventDefault();
     undo();
   });
+
   $('#save').onclick = () => saveScenario(current.toml);
   $('#copy').onclick = () => copyToClipboard(current.toml, 'Copied.');
   $('#link').onclick = copyLink;
   $('#notice').onclick = () => notify('');
+
   for (const button of document.querySelectorAll('.more')) {
     button.onclick = () => {
       const isOpen = button.parentElement.classList.toggle('all');
@@ -36,13 +39,16 @@ function initToolbar() {
   }
   for (const button of document.querySelectorAll('dialog .close'))
     button.onclick = () => button.closest('dialog').close();
-  const setTheme = (colorScheme, isDark) => {
-    document.documentElement.style.colorScheme = colorScheme;
-    $('#theme').textContent = isDark ? 'Light' : 'Dark';
-    $('#theme').onclick = () => setTheme(isDark ? 'light' : 'dark', !isDark);
-    player.refreshTheme();
-  };
+
   setTheme('', matchMedia('(prefers-color-scheme: dark)').matches);
+}
+
+/** Applies a CSS color scheme, which is empty for that of the system, and offers the opposite. */
+function setTheme(colorScheme, isDark) {
+  document.documentElement.style.colorScheme = colorScheme;
+  $('#theme').textContent = isDark ? 'Light' : 'Dark';
+  $('#theme').onclick = () => setTheme(isDark ? 'light' : 'dark', !isDark);
+  player.refreshTheme();
 }
 
 const FLEET_HANDLERS = { onPolicy: choosePolicy, onServers: chooseServers, onFault: openFault };
@@ -79,31 +85,27 @@ function openFleet({ toml, sides = [] }) {
 }
 
 async function start() {
-  const hash = location.hash.slice(1),
-    [, prefix = '', route = ''] = ROUTE.exec(hash) ?? [hash, hash];
-  const [secret, packed] = isSite ? ['', prefix] : prefix.split('.'),
-    saved = history.state ?? {};
+  const hash = location.hash.slice(1);
+  const [, prefix = '', route = ''] = ROUTE.exec(hash) ?? [hash, hash];
+  const [secret, packed] = isSite ? ['', prefix] : prefix.split('.');
+  const saved = history.state ?? {};
   token = secret || saved.token;
   history.replaceState({ ...saved, token }, '', location.pathname + (route && `#${route}`));
+
   const choices = await (await callApi('/choices')).json();
   ({ policies, examples, tour } = choices);
   tourScenarios = choices.tour_scenarios;
   guideUrl = isSite
     ? 'docs/guides/your-system.html'
     : URL.createObjectURL(new Blob([choices.guide], { type: 'text/plain;charset=utf-8' }));
+
   initToolbar();
   initSliders();
   initSharing();
   initFaultButtons();
   initEditor();
-  addEventListener('popstate', () => {
-    const hash = location.hash.slice(1);
-    // The fragment is an encoded state, which is only read at startup.
-    if (hash && !ROUTE.test(hash)) return location.reload();
-    showRoute();
-    // Keyboard navigation and screen readers continue from the title.
-    $('#title').focus({ preventScroll: true });
-  });
+  addEventListener('popstate', followHistory);
+
   if (packed) {
     const { toml, sides, t } = await decodeState(packed).catch(() => {
       throw new Error('This link is incomplete or damaged. Make sure that you copied all of it.');
@@ -112,5 +114,16 @@ async function start() {
   }
   if (!choices.opened || history.state.toml || route) return showRoute();
   openFleet(choices.opened);
+}
+
+/** Shows the view of the current history entry. */
+function followHistory() {
+  const hash = location.hash.slice(1);
+  // The fragment is an encoded state, which is only read at startup.
+  if (hash && !ROUTE.test(hash)) return location.reload();
+
+  showRoute();
+  // Keyboard navigation and screen readers continue from the title.
+  $('#title').focus({ preventScroll: true });
 }
 start().catch(error => notify(error.message));

@@ -24,80 +24,107 @@ function matchRank({ name, title = '', about, toml = '' }, word) {
  * `title`. With `isCollapsed`, only the first group is listed until the user searches or asks for all.
  */
 function openPicker(noun, entries, onChoice, isCollapsed = false) {
-  const dialog = $('#choose'),
-    search = dialog.querySelector('input'),
-    list = dialog.querySelector('.list');
+  const dialog = $('#choose');
+  const search = dialog.querySelector('input');
+  const list = dialog.querySelector('.list');
   dialog.setAttribute('aria-label', noun);
   search.placeholder = `Search ${noun}`;
-  const buttons = new Map(
-    entries.map(entry => [
-      entry,
-      createElement(
-        'button',
-        {
-          onclick() {
-            dialog.close();
-            onChoice(entry);
-          },
-        },
-        createElement('b', {}, entry.name),
-        entry.title ? ` ${entry.title}` : '',
-        createElement('small', {}, ...withCodeSpans(entry.about)),
-      ),
-    ]),
-  );
   search.value = '';
-  search.oninput = () => {
+
+  const buttons = new Map();
+  for (const entry of entries) {
+    const button = createEntryButton(entry, () => {
+      dialog.close();
+      onChoice(entry);
+    });
+    buttons.set(entry, button);
+  }
+
+  function showFirstGroup() {
+    const firstGroup = entries.filter(({ group }) => group === entries[0].group);
+    const showAll = createElement('button', { className: 'more' }, `Show all ${entries.length} ${noun}`);
+    showAll.onclick = () => {
+      isCollapsed = false;
+      showMatches();
+      buttons.get(entries[firstGroup.length]).focus();
+    };
+    list.replaceChildren(...withGroupHeadings(firstGroup, buttons), showAll);
+  }
+
+  function showMatches() {
     const words = search.value
       .toLowerCase()
       .split(/[\s_]+/)
       .filter(Boolean);
-    const ranked = entries.map(entry => [
-      Math.max(0, ...words.map(word => matchRank(entry, word))),
-      entry,
-    ]);
-    const isShort = isCollapsed && !words.length,
-      matches = ranked.filter(([rank, { group }]) => (isShort ? group === entries[0].group : rank < Infinity));
-    if (words.length) matches.sort(([a], [b]) => a - b);
-    let previousGroup;
-    list.replaceChildren(
-      ...matches.flatMap(([, entry]) => {
-        const startsGroup = !words.length && entry.group !== previousGroup;
-        previousGroup = entry.group;
-        return startsGroup
-          ? [createElement('h3', {}, entry.group), buttons.get(entry)]
-          : [buttons.get(entry)];
-      }),
-    );
-    const showAll = () => {
-      isCollapsed = false;
-      search.oninput();
-      buttons.get(entries[matches.length]).focus();
-    };
-    if (isShort)
-      list.append(createElement('button', { className: 'more', onclick: showAll }, `Show all ${entries.length} ${noun}`));
-    if (!matches.length)
-      list.append(
-        createElement(
-          'p',
-          {},
-          'No matches. Try a single word, such as "retries" or "haproxy".',
-        ),
-      );
+    const matches = rankEntries(entries, words);
+
+    if (words.length) list.replaceChildren(...matches.map(entry => buttons.get(entry)));
+    else if (isCollapsed) showFirstGroup();
+    else list.replaceChildren(...withGroupHeadings(entries, buttons));
+
+    if (!matches.length) {
+      const hint = 'No matches. Try a single word, such as "retries" or "haproxy".';
+      list.append(createElement('p', {}, hint));
+    }
     list.scrollTop = 0;
-  };
-  search.oninput();
-  dialog.onkeydown = event => {
-    const shown = [search, ...list.querySelectorAll('button')],
-      focused = shown.indexOf(document.activeElement);
-    const next = shown[focused + { ArrowDown: 1, ArrowUp: -1 }[event.key]],
-      isChosen = event.key === 'Enter' && focused === 0;
-    if (!next && !isChosen) return;
-    event.preventDefault();
-    if (isChosen) shown[1]?.click();
-    else next.focus();
-  };
+  }
+
+  showMatches();
+  search.oninput = showMatches;
+  dialog.onkeydown = event => handlePickerKey(event, search, list);
   dialog.showModal();
+}
+
+function createEntryButton(entry, onclick) {
+  return createElement(
+    'button',
+    { onclick },
+    createElement('b', {}, entry.name),
+    entry.title ? ` ${entry.title}` : '',
+    createElement('small', {}, ...withCodeSpans(entry.about)),
+  );
+}
+
+/** Returns the entries that match all `words`, best first. */
+function rankEntries(entries, words) {
+  const matches = [];
+  for (const entry of entries) {
+    const rank = Math.max(0, ...words.map(word => matchRank(entry, word)));
+    if (rank < Infinity) matches.push({ entry, rank });
+  }
+  return matches.sort((a, b) => a.rank - b.rank).map(({ entry }) => entry);
+}
+
+/** Returns the buttons of `entries`, with a heading before each group. */
+function withGroupHeadings(entries, buttons) {
+  const elements = [];
+  let previousGroup;
+  for (const entry of entries) {
+    if (entry.group !== previousGroup) elements.push(createElement('h3', {}, entry.group));
+    elements.push(buttons.get(entry));
+    previousGroup = entry.group;
+  }
+  return elements;
+}
+
+/** Moves the focus with the arrow keys. In the search field, Enter chooses the first match. */
+function handlePickerKey(event, search, list) {
+  const buttons = list.querySelectorAll('button');
+  if (event.key === 'Enter' && document.activeElement === search) {
+    event.preventDefault();
+    buttons[0]?.click();
+    return;
+  }
+
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  if (!step) return;
+
+  const focusable = [search, ...buttons];
+  const next = focusable[focusable.indexOf(document.activeElement) + step];
+  if (next) {
+    event.preventDefault();
+    next.focus();
+  }
 }
 
 let policies = [],

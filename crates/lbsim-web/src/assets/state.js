@@ -120,19 +120,25 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], onR
   animationAbort?.abort();
   stopRun();
   animationAbort = new AbortController();
+
   const response = await callApi(
     '/animation',
     JSON.stringify({ toml: toml ?? current.toml, sides, edits }),
     animationAbort.signal,
   );
   if (response.status === 422) return showRejection(await response.json(), toml, key);
+
   const next = await player.show(response.body);
+  // Repeated changes of the same control form one undo step.
   if (animation && !['undo', 'open', lastChangeKey].includes(key)) undoStack.push(current);
-  [animation, lastChangeKey] = [next, key];
+  animation = next;
+  lastChangeKey = key;
   current = { toml: animation.scenario, sides };
+
   if (key !== 'text') setEditorText(current.toml);
   showErrors([]);
   showControls();
+
   next.shown.then(
     () => next === animation && notify(''),
     () => {},
@@ -146,6 +152,7 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], onR
       if (error.name !== 'AbortError') notify(`The simulation stopped: ${error.message}`);
     },
   );
+
   // Wait until the animation is shown, but let the next change proceed after half a second.
   const timeout = new Promise(resolve => setTimeout(resolve, 500, 'late'));
   if ((await Promise.race([next.shown, timeout])) === 'late') notify('Simulating…');

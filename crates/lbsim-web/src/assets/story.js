@@ -37,14 +37,16 @@ function showView(view) {
 
 /** Shows a step of the tour, counted from 0. */
 function showStep(stepIndex) {
-  const step = tour[stepIndex],
-    toml = tourScenarios[step.scenario] ?? examples.find(({ name }) => name === step.scenario).toml;
+  const step = tour[stepIndex];
+  const toml = tourScenarios[step.scenario] ?? examples.find(({ name }) => name === step.scenario).toml;
   const reveal = showStory({ ...step, toml });
+
   const isLast = stepIndex + 1 === tour.length;
   if (isLast) {
     const link = createElement('a', { href: guideUrl, target: '_blank' }, 'Model your own system');
     $('#story-text').append(createElement('p', {}, 'The documentation continues with ', link, '.'));
   }
+
   $('#steps').replaceChildren(
     ...tour.map(({ title }, index) =>
       createElement('a', {
@@ -56,6 +58,7 @@ function showStep(stepIndex) {
       }),
     ),
   );
+
   const next = isLast
     ? createElement('button', { className: 'main', onclick: chooseExample }, 'Open an example')
     : createElement('a', { className: 'main', href: `#tour-${stepIndex + 2}` }, 'Next step');
@@ -127,39 +130,35 @@ let story;
 
 /** Shows a step. Returns a function that reveals the point of the step. */
 function showStory(step) {
-  const { title, text, toml, sides, control = '', choices = [] } = (story = step),
-    first = choices.find(({ name }) => name === step.first) ?? choices[0],
-    tried = new Map();
+  story = step;
+  const { toml, sides, choices = [] } = step;
+  const first = choices.find(({ name }) => name === step.first) ?? choices[0];
+  const tried = new Map();
+
   showView('story');
   Object.assign(player, { selectedNode: step.node ?? null, queueScale: 0 });
   player.setSpeed(step.speed ?? 1);
   if (!choices.length) player.options.onNode = () => showConclusion(step);
-  $('#title').textContent = title;
-  $('#story-text').replaceChildren(...paragraphs(text));
-  $('#next').replaceChildren();
-  $('#try').hidden = !step.try;
-  $('#try p').textContent = step.try;
-  $('#try small').textContent = control;
-  $('#try .choice').hidden = !choices.length;
+  showStoryText(step);
+
   const play = choice => {
     [...$('#try .choice').children].forEach((button, index) => {
       button.ariaPressed = choices[index] === choice;
     });
     player.t = 0;
     player.play(player.allowsMotion);
-    // The scenario gets exactly the policies on the screen, in case the reader edits it.
+
     const shown = choice?.sides ?? sides;
-    const edits = [
-      ...setEdit('policy', `{ ${shown.map(name => `${name} = {}`).join(', ')} }`),
-      ...Object.entries(choice?.set ?? {}).flatMap(([path, value]) => setEdit(path, JSON.stringify(value))),
-    ];
+    const edits = listStoryEdits(shown, choice?.set ?? {});
     const onResults = ({ results }) => {
       if (story !== step) return;
-      showTried(step, tried.set(choice, results));
+      tried.set(choice, results);
+      showTried(step, tried);
       if (choice !== first) showConclusion(step);
     };
     requestChange('open', () => ({ toml, sides: shown, edits, onResults }));
   };
+
   const choose = choice => {
     play(choice);
     scrollToSides();
@@ -167,10 +166,12 @@ function showStory(step) {
   $('#try .choice').replaceChildren(
     ...choices.map(choice => createElement('button', { onclick: () => choose(choice) }, choice.name)),
   );
+
   showTried(step, tried);
   showConclusion({});
   play(first);
   scrollTo(0, 0);
+
   return () => {
     const revealing = choices.find(({ name }) => name === step.reveal);
     if (revealing) play(revealing);
@@ -178,4 +179,26 @@ function showStory(step) {
     else player.selectNode(0);
     scrollToSides();
   };
+}
+
+function showStoryText(step) {
+  const { title, text, control = '', choices = [] } = step;
+  $('#title').textContent = title;
+  $('#story-text').replaceChildren(...paragraphs(text));
+  $('#next').replaceChildren();
+
+  $('#try').hidden = !step.try;
+  $('#try p').textContent = step.try;
+  $('#try small').textContent = control;
+  $('#try .choice').hidden = !choices.length;
+}
+
+/** Returns the edits that select `policyNames` and apply `settings`, an object with dotted keys. */
+function listStoryEdits(policyNames, settings) {
+  // The scenario gets exactly the policies on the screen, in case the reader edits it.
+  const tables = policyNames.map(name => `${name} = {}`);
+  return [
+    ...setEdit('policy', `{ ${tables.join(', ')} }`),
+    ...Object.entries(settings).flatMap(([path, value]) => setEdit(path, JSON.stringify(value))),
+  ];
 }
