@@ -7,6 +7,7 @@ use std::io;
 
 fn main() -> io::Result<()> {
     let read_line = || io::stdin().lines().next().unwrap_or(Ok(String::new()));
-    let (path, body) = (read_line()?, read_line()?);
+    let path = read_line()?;
+    let body = read_line()?;
     lbsim_web::api::handle_once(&path, &body, io::stdout())
 }
