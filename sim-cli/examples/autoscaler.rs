@@ -55,6 +55,9 @@ struct State {
     started: u32,
 }
 
+/// The weight of the newest sample in the moving average.
+const SMOOTHING: f64 = 0.2;
+
 fn autoscale(
     clock: Res<Clock>,
     fleet: Fleet,
@@ -64,25 +67,31 @@ fn autoscale(
     let mut serving: Vec<_> = fleet.servers().collect();
     serving.retain(|(_, server)| server.takes_requests());
     let active: u32 = serving.iter().map(|(_, server)| server.active).sum();
-    state.active += 0.2 * (f64::from(active) - state.active);
+    state.active += SMOOTHING * (f64::from(active) - state.active);
     let wanted = (state.active / state.target).ceil().max(1.0) as usize;
+
     // A difference of up to a fifth can be noise, unless nearly all workers stay busy.
     let is_close = wanted.abs_diff(serving.len()) <= serving.len() / 5;
     let workers: u32 = serving.iter().map(|(_, server)| server.capacity).sum();
     let is_saturated = state.active > 0.95 * f64::from(workers);
-    if clock.now_ns() < state.ready_ns || is_close && !is_saturated {
+    if clock.now_ns() < state.ready_ns || (is_close && !is_saturated) {
         return Ok(());
     }
+
     state.ready_ns = clock.now_ns() + state.boot_ns + SECOND;
     for _ in serving.len()..wanted {
-        let server = faults.add_server(state.boot_ns);
-        server.ok_or("no spare server is left; raise `autoscaler.spares`")?;
+        faults
+            .add_server(state.boot_ns)
+            .ok_or("no spare server is left; raise `autoscaler.spares`")?;
         state.started += 1;
     }
     for &(id, _) in serving.iter().skip(wanted) {
-        let (servers, grace_ns) = (id.into(), None);
+        let removal = FaultKind::Remove {
+            servers: id.into(),
+            grace_ns: None,
+        };
         // This is refused if a fault of the scenario needs the server, which then stays.
-        let _ = faults.start(FaultKind::Remove { servers, grace_ns }, None);
+        let _ = faults.start(removal, None);
     }
     Ok(())
 }

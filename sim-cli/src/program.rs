@@ -145,24 +145,35 @@ fn section(command: &clap::Command, title: &str, lines: &str) -> String {
 /// `-h` shows only those options, with one sentence each, and only the first example.
 fn with_help(command: clap::Command, texts: &HelpTexts) -> clap::Command {
     let examples = &texts.examples[command.get_name()];
-    let first_example = examples.split("\n\n").next().unwrap_or_default();
-    let [short, long] = [first_example, examples].map(|text| section(&command, "Examples", text));
+    let long = section(&command, "Examples", examples);
     let Some(main_options) = texts.short.get(command.get_name()) else {
         return command.after_help(long);
     };
-    let shorten = |option: clap::Arg| {
-        let help = option.get_help().map(ToString::to_string);
-        let help = help.expect("every option has a doc comment");
-        let first_sentence = help.split(". ").next().unwrap_or_default().to_owned();
-        let is_main = |name| main_options.split_whitespace().any(|main| main == name);
-        let is_hidden = option.get_long().is_some_and(|name| !is_main(name));
-        option
-            .help(first_sentence)
-            .long_help(help)
-            .hide_short_help(is_hidden)
-    };
-    let command = command.mut_args(shorten);
-    command.after_help(short).after_long_help(long)
+
+    let first_example = examples.split("\n\n").next().unwrap_or_default();
+    let short = section(&command, "Examples", first_example);
+    command
+        .mut_args(|option| with_short_help(option, main_options))
+        .after_help(short)
+        .after_long_help(long)
+}
+
+/// Makes `-h` show only the first sentence of an option's help, and only if the option is among
+/// `main_options`, which are separated by spaces.
+fn with_short_help(option: clap::Arg, main_options: &str) -> clap::Arg {
+    let help = option
+        .get_help()
+        .expect("every option has a doc comment")
+        .to_string();
+    let first_sentence = help.split(". ").next().unwrap_or_default().to_owned();
+    let is_hidden = option
+        .get_long()
+        .is_some_and(|name| !main_options.split_whitespace().any(|main| main == name));
+
+    option
+        .help(first_sentence)
+        .long_help(help)
+        .hide_short_help(is_hidden)
 }
 
 /// If the error `usage` is about an unknown option or command, adds a tip on what to use instead.
@@ -174,20 +185,12 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
     else {
         return usage;
     };
-    let has_option = |command: &&clap::Command| {
-        let visible = command
-            .get_arguments()
-            .filter(|argument| !argument.is_hide_set());
-        let mut names = visible.filter_map(clap::Arg::get_long);
-        names.any(|name| option.strip_prefix("--") == Some(name))
-    };
-    let program = Command::command();
-    let commands = program.get_subcommands().filter(has_option);
-    let names: Vec<&str> = commands.map(clap::Command::get_name).collect();
+
+    let commands = find_commands_with(option);
     let tip = match (usage.kind(), HelpTexts::load().tip(option)) {
         (UnknownArgument | InvalidSubcommand, Some(tip)) => tip,
-        (UnknownArgument, None) if !names.is_empty() => {
-            format!("{option} is an option of: {}", names.join(", "))
+        (UnknownArgument, None) if !commands.is_empty() => {
+            format!("{option} is an option of: {}", commands.join(", "))
         }
         (UnknownArgument, None)
             if option.starts_with("--") && usage.get(ContextKind::SuggestedArg).is_none() =>
@@ -200,6 +203,7 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
             return usage;
         }
     };
+
     usage.remove(ContextKind::SuggestedArg);
     usage.remove(ContextKind::SuggestedSubcommand);
     usage.remove(ContextKind::Usage);
@@ -208,6 +212,24 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
         ContextValue::StyledStrs(vec![tip.into()]),
     );
     usage
+}
+
+/// Returns the names of the commands whose help shows `option`, such as `--out`.
+fn find_commands_with(option: &str) -> Vec<String> {
+    let Some(long_name) = option.strip_prefix("--") else {
+        return Vec::new();
+    };
+
+    let mut names = Vec::new();
+    for command in Command::command().get_subcommands() {
+        let has_option = command
+            .get_arguments()
+            .any(|argument| !argument.is_hide_set() && argument.get_long() == Some(long_name));
+        if has_option {
+            names.push(command.get_name().to_owned());
+        }
+    }
+    names
 }
 
 /// Prints the requested help or the usage error, and returns the exit code.

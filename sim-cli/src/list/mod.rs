@@ -163,10 +163,14 @@ impl Key {
 
 /// Lists the keys of a scenario file, including the parameters of custom policies.
 pub fn scenario_keys(custom: &[CustomPolicy]) -> Vec<Key> {
-    let custom = custom.iter().cloned();
-    let custom = custom.flat_map(|policy| PolicyConfig::Custom(policy).key_docs());
-    let keys = KEYS.iter().copied().chain(custom);
-    keys.map(|key| Key::from(&key)).collect()
+    let custom_keys = custom
+        .iter()
+        .flat_map(|policy| PolicyConfig::Custom(policy.clone()).key_docs());
+    KEYS.iter()
+        .copied()
+        .chain(custom_keys)
+        .map(|key| Key::from(&key))
+        .collect()
 }
 
 /// Lists the keys of a sweep file.

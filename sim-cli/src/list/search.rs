@@ -103,9 +103,10 @@ pub fn find_mention(entry: &impl Searchable, word: &str) -> Option<String> {
 
 /// Returns whether a word of `text` starts with `word`. So `eject` finds `ejection`, but not `reject`.
 pub fn mentions(text: &str, word: &str) -> bool {
-    let (text, word) = (text.to_lowercase(), word.to_lowercase());
-    let mut starts = text.match_indices(&word);
-    starts.any(|(start, _)| !text[..start].ends_with(char::is_alphanumeric))
+    let text = text.to_lowercase();
+    let word = word.to_lowercase();
+    text.match_indices(&word)
+        .any(|(start, _)| !text[..start].ends_with(char::is_alphanumeric))
 }
 
 #[cfg(test)]

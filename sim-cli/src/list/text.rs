@@ -315,27 +315,28 @@ impl Listed for Policy {
     }
 
     fn details(&self) -> Option<String> {
-        let proxy = self.proxy.filter(|proxy| *proxy != self.name);
-        let proxy = proxy.map(|proxy| format!("health checks, retries and timeouts of {proxy}"));
+        let inputs = describe_inputs(self, INPUTS, ", ", "no information about the load");
+        let includes = match self.proxy {
+            Some(proxy) if proxy != self.name => {
+                format!("health checks, retries and timeouts of {proxy}")
+            }
+            _ => String::new(),
+        };
+        let configuration = self.typical_configuration.unwrap_or_default();
+        let source = self.paper.map_or("", |paper| &paper.source);
+        let checked_against = self.paper.map_or("", |paper| &paper.checked_against);
+
         let facts = Facts::new()
             .row("Policy", self.name)
             .row("Description", &self.description)
-            .row(
-                "Uses",
-                describe_inputs(self, INPUTS, ", ", "no information about the load"),
-            )
+            .row("Uses", inputs)
             .row("Algorithm", self.algorithm.unwrap_or_default())
-            .row("Includes", proxy.unwrap_or_default())
-            .row(
-                "Typical configuration",
-                self.typical_configuration.unwrap_or_default(),
-            )
+            .row("Includes", includes)
+            .row("Typical configuration", configuration)
             .row("Note", self.note.unwrap_or_default())
-            .row("Source", self.paper.map_or("", |paper| &paper.source))
-            .row(
-                "Checked against",
-                self.paper.map_or("", |paper| &paper.checked_against),
-            );
+            .row("Source", source)
+            .row("Checked against", checked_against);
+
         let mut sections = vec![facts.to_string()];
         if let Some(paper) = self.paper {
             let heading = style::heading(Paper::DEVIATIONS_HEADING);
@@ -351,6 +352,7 @@ impl Listed for Policy {
             let lines: String = settings.iter().map(setting_entry).collect();
             sections.push(format!("{heading}\n{lines}"));
         }
+
         Some(sections.join("\n"))
     }
 }
@@ -358,12 +360,13 @@ impl Listed for Policy {
 /// Formats one setting of a real proxy or of one of its algorithms: a line `key = value`, and a
 /// line that cites the proxy's documentation or source code.
 fn setting_entry(setting: &ProxySetting) -> String {
-    let since = setting
-        .since_version
-        .map(|v| format!("  (since version {v})"));
+    let since = match setting.since_version {
+        Some(version) => format!("  (since version {version})"),
+        None => String::new(),
+    };
+    let assignment = format!("{} = {}{since}", setting.key, setting.value);
     let source = wrap_after(&format!("  {INDENT}Source: "), setting.source);
-    let (key, value, since) = (setting.key, &setting.value, since.unwrap_or_default());
-    wrap_after("  ", &format!("{key} = {value}{since}")) + &style::dim(source)
+    wrap_after("  ", &assignment) + &style::dim(source)
 }
 
 impl Listed for Fault {
@@ -411,13 +414,17 @@ impl Listed for Metric {
     }
 
     fn matches(entries: &[Self]) -> String {
-        let entry = |metric: &Self| {
-            let better = metric.better.map(|better| format!(", {better} is better"));
-            let (name, better) = (style::heading(metric.name), better.unwrap_or_default());
+        let mut paragraphs = Vec::new();
+        for metric in entries {
+            let name = style::heading(metric.name);
+            let better = match metric.better {
+                Some(better) => format!(", {better} is better"),
+                None => String::new(),
+            };
             let description = wrap_after(INDENT, metric.description);
-            format!("{name} ({}{better})\n{description}", metric.unit)
-        };
-        entries.iter().map(entry).collect()
+            paragraphs.push(format!("{name} ({}{better})\n{description}", metric.unit));
+        }
+        paragraphs.concat()
     }
 }
 

@@ -22,6 +22,8 @@ const BAR_DELAY: Duration = Duration::from_millis(700);
 /// If standard error is not a terminal, lines of text take the place of the progress bar: one line
 /// per 10% of the work. No line is printed before this delay has passed.
 const LINE_DELAY: Duration = Duration::from_secs(10);
+/// The time between two updates of the progress bar.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of steps into which the progress bar is divided.
 const STEPS: u64 = 10_000;
 
@@ -45,36 +47,46 @@ fn show_bar(progress: &Progress, ended: &Receiver<()>) {
     let bar = ProgressBar::with_draw_target(Some(STEPS), ProgressDrawTarget::hidden());
     let style = ProgressStyle::with_template("{bar:30} {percent}%  {msg}");
     bar.set_style(style.expect("a template"));
+
     let started = Instant::now();
-    let mut tenths = 0;
-    while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+    let mut next_line_tenths = 0;
+    while ended.recv_timeout(UPDATE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let elapsed = started.elapsed();
         if bar.is_hidden() && elapsed >= BAR_DELAY {
             // `indicatif` keeps the bar hidden if standard error is not a terminal.
             bar.set_draw_target(ProgressDrawTarget::stderr());
         }
+
         let fraction = progress.fraction_done();
         bar.set_position((fraction * STEPS as f64) as u64);
-        let [finished, runs, failed] =
-            [&progress.finished, &progress.runs, &progress.failed].map(|count| count.load(Relaxed));
-        let mut parts = vec![format!("{finished} of {runs} runs done")];
-        if failed > 0 {
-            parts.push(format!("{failed} failed"));
-        }
-        if fraction > 0.0 {
-            let remaining_s = elapsed.as_secs_f64() * (1.0 / fraction - 1.0);
-            parts.push(format!(
-                "about {} left",
-                number::rough_duration(remaining_s)
-            ));
-        }
-        let message = parts.join(", ");
-        if elapsed >= LINE_DELAY && fraction * 10.0 >= tenths as f64 && !io::stderr().is_terminal()
-        {
-            tenths = (fraction * 10.0) as u64 + 1;
+        let message = describe_progress(progress, fraction, elapsed);
+
+        let tenths_done = fraction * 10.0;
+        let is_line_due = elapsed >= LINE_DELAY && tenths_done >= next_line_tenths as f64;
+        if is_line_due && !io::stderr().is_terminal() {
+            next_line_tenths = tenths_done as u64 + 1;
             anstream::eprintln!("{:.0}%  {message}", fraction * 100.0);
         }
         bar.set_message(message);
     }
+
     bar.finish_and_clear();
+}
+
+/// Describes the finished runs and the remaining time, given the `fraction` of work that is done.
+fn describe_progress(progress: &Progress, fraction: f64, elapsed: Duration) -> String {
+    let finished = progress.finished.load(Relaxed);
+    let runs = progress.runs.load(Relaxed);
+    let failed = progress.failed.load(Relaxed);
+
+    let mut parts = vec![format!("{finished} of {runs} runs done")];
+    if failed > 0 {
+        parts.push(format!("{failed} failed"));
+    }
+    if fraction > 0.0 {
+        let remaining_s = elapsed.as_secs_f64() * (1.0 / fraction - 1.0);
+        let remaining = number::rough_duration(remaining_s);
+        parts.push(format!("about {remaining} left"));
+    }
+    parts.join(", ")
 }

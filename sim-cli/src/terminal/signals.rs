@@ -15,7 +15,8 @@ const SIGNALS: [(i32, u8); 2] = [(SIGINT, EXIT_INTERRUPTED), (SIGTERM, EXIT_TEMP
 /// The first access installs signal handlers that store the exit code here, and that terminate the
 /// process on a second signal.
 static EXIT_CODE: LazyLock<Arc<AtomicUsize>> = LazyLock::new(|| {
-    let (code, was_signaled) = (Arc::default(), Arc::default());
+    let code = Arc::default();
+    let was_signaled = Arc::default();
     for (signal, exit_code) in SIGNALS {
         // Errors can be ignored: registering fails only for an invalid signal, and
         // `install_handlers` then gets the same error and reports it.

@@ -80,6 +80,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     let shared = &args.shared;
     let mut planned = args.load(custom)?;
     planned.plan.retention = Retention::WhileReused;
+
     if let Some(log) = &args.log {
         files::check_replaceable(log, request_log::HEADER)?;
     }
@@ -87,11 +88,13 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         Some(out) => Some(open_results(out, &planned.plan, Access::default())?),
         None => None,
     };
+
     let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
     let mut command = CommandResults::new(shared, planned, &runs)?;
     if assertions::apply_to(&command.results.inputs) {
         command.report.assertions = assertions::evaluate(&command.results);
     }
+
     let mut files = Vec::new();
     if let Some(out) = &shared.out {
         command.write(out, &runs)?;
@@ -101,13 +104,15 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         request_log::write(log, &command.results.points[0].scenario, &command.input)?;
         files.push(format!("{} (access log)", log.display()));
     }
-    let failed: Vec<_> = command
+
+    let failed_checks: Vec<_> = command
         .report
         .assertions
         .iter()
         .filter(|check| !check.pass)
         .collect();
     let failed_limits = verdict::find_failures(&command.results.points, &command.report.rows);
+
     // A gate that tests nothing passes, so only the warnings reveal it.
     if shared.quiet {
         for warning in describe_level(&command.report, Level::Warning) {
@@ -116,13 +121,13 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     }
     let text = if shared.quiet && !shared.json {
         let mut text = describe_failures(&command.report, &failed_limits);
-        text.extend(failed.iter().map(|check| describe(check) + "\n"));
+        text.extend(failed_checks.iter().map(|check| describe(check) + "\n"));
         text
     } else {
         command.format(shared.out.as_deref(), &files)
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
-    Ok(test_exit_code(
-        failed.is_empty() && failed_limits.is_empty(),
-    ))
+
+    let has_passed = failed_checks.is_empty() && failed_limits.is_empty();
+    Ok(test_exit_code(has_passed))
 }

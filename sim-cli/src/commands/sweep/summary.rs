@@ -54,7 +54,8 @@ struct ShardSummary {
 /// Formats the summary that `lbsim sweep --shard I/N` prints when its part of the runs is done.
 /// `failed` is the number of failed runs.
 pub fn shard(Shard { index, count }: Shard, runs: &Runs, failed: usize, is_json: bool) -> String {
-    let (finished, reused) = (runs.finished.len(), runs.reused);
+    let finished = runs.finished.len();
+    let reused = runs.reused;
     if is_json {
         return versioned_line(&ShardSummary {
             shard: index,
@@ -65,6 +66,7 @@ pub fn shard(Shard { index, count }: Shard, runs: &Runs, failed: usize, is_json:
             peak_memory_bytes: memory::peak_bytes(),
         });
     }
+
     Facts::new()
         .row("Shard", format!("{index}/{count} is done"))
         .row(
