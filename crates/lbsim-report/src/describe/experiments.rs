@@ -91,7 +91,8 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
         header[0] = "THE SAME CLIENTS, WITH ONE CHANGE";
         header.push("GOOD RESPONSES");
     }
-    let row = |label: String, score: &Score| {
+
+    let format_row = |label: String, score: &Score| {
         let p99 = metrics::format_cell(MetricId::LatencyMsP99.metric(), score.p99_ms);
         let mut cells = vec![
             label,
@@ -99,11 +100,14 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
             metrics::format_error_rate(score.error_rate, score.has_growing_errors),
             p99.mean,
         ];
-        cells.extend(is_closed_loop.then(|| number::count(score.good_responses())));
+        if is_closed_loop {
+            cells.push(number::count(score.good_responses()));
+        }
         cells
     };
+
     let mut table = Table::new(header).numbers(1..);
-    table.push(row(
+    table.push(format_row(
         format!("as it is ({})", explanation.policy),
         &explanation.baseline,
     ));
@@ -116,19 +120,20 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
     }
     trials.sort_by_key(|trial| trial.effect);
 
-    let mut previous = "";
+    let mut previous_section = "";
     for trial in &trials {
-        let name = section(trial);
+        let section_name = section(trial);
         let change = describe(&trial.experiment);
         let label = if is_html {
             format!("{}: {change}", name_effect(trial.effect))
-        } else if name == previous {
+        } else if section_name == previous_section {
             format!("{:GROUP_WIDTH$}{change}", "")
         } else {
-            format!("{name:GROUP_WIDTH$}{change}")
+            format!("{section_name:GROUP_WIDTH$}{change}")
         };
-        previous = name;
-        table.push(row(label, &trial.score));
+        previous_section = section_name;
+
+        table.push(format_row(label, &trial.score));
         if layout == Layout::Verbose {
             let options = command_lines(&options(&trial.experiment.assignments), GROUP_WIDTH + 2);
             for line in options.lines() {
