@@ -6,6 +6,15 @@ use super::svg::{
     AXIS, BOLD, CHARACTER_WIDTH, Canvas, END, GRID, INK, LINE_HEIGHT, MIDDLE, Panel, text_width,
 };
 
+/// The vertical space above the title of a group and below the last bar, in pixels.
+const GROUP_GAP: f64 = 4.0;
+
+/// How far the baseline of a group's title is above the group's first row, in pixels.
+const TITLE_RISE: f64 = 7.0;
+
+/// How much wider bold text is than regular text.
+const BOLD_WIDTH_FACTOR: f64 = 1.1;
+
 const PLOT_WIDTH: f64 = 440.0;
 const BAR_HEIGHT: f64 = 16.0;
 /// The distance between the centers of two adjacent bars, in pixels.
@@ -46,41 +55,33 @@ pub(super) struct Bar {
 
 impl BarChart {
     pub(super) fn draw(&self) -> Panel {
+        let label_width = self
+            .groups
+            .iter()
+            .flat_map(|group| &group.bars)
+            .map(|bar| text_width(&bar.label))
+            .fold(0.0, f64::max);
+        let left = -label_width - 2.0 * CHARACTER_WIDTH;
+
         let mut bars = Canvas::default();
-        let labels = self.groups.iter().flat_map(|group| &group.bars);
-        let widest = labels.map(|bar| text_width(&bar.label)).fold(0.0, f64::max);
-        let left = -widest - 2.0 * CHARACTER_WIDTH;
         let mut right = PLOT_WIDTH + 3.0 * CHARACTER_WIDTH;
         let mut y = 0.0;
         for group in &self.groups {
             if !group.title.is_empty() {
-                y += ROW_HEIGHT + 4.0;
-                bars.label((left, y - 7.0), BOLD, &group.title);
-                right = right.max(left + 1.1 * text_width(&group.title));
+                y += ROW_HEIGHT + GROUP_GAP;
+                bars.label((left, y - TITLE_RISE), BOLD, &group.title);
+                right = right.max(left + BOLD_WIDTH_FACTOR * text_width(&group.title));
             }
             for bar in &group.bars {
-                right = right.max(self.draw_bar(&mut bars, bar, y + ROW_HEIGHT / 2.0));
+                let bar_right = self.draw_bar(&mut bars, bar, y + ROW_HEIGHT / 2.0);
+                right = right.max(bar_right);
                 y += ROW_HEIGHT;
             }
         }
-        y += 4.0;
-        let mut canvas = Canvas::default();
-        let mut free_from = f64::NEG_INFINITY;
-        for (tick, label) in &self.scale.ticks {
-            let x = self.to_x(*tick);
-            canvas.path(&format!("M{x:.1} 0V{y}"), GRID, 1.0);
-            if x - text_width(label) / 2.0 >= free_from {
-                canvas.text((x, y + LINE_HEIGHT), MIDDLE, label);
-                free_from = x + text_width(label) / 2.0 + CHARACTER_WIDTH;
-            }
-        }
-        canvas.path(&format!("M0 {y}H{PLOT_WIDTH}"), AXIS, 1.0);
-        if let Some(limit) = self.limit {
-            let x = self.to_x(limit);
-            canvas.path(&format!("M{x:.1} 0V{y}"), Stroke::LIMIT, 1.5);
-            canvas.text((x, -4.0), MIDDLE, "SLO");
-        }
-        let bottom = y + 2.3 * LINE_HEIGHT;
+
+        let axis_y = y + GROUP_GAP;
+        let mut canvas = self.draw_axis(axis_y);
+        let bottom = axis_y + 2.3 * LINE_HEIGHT;
         canvas.text((PLOT_WIDTH / 2.0, bottom), MIDDLE, &self.scale.title);
         canvas.place(&bars, 0.0, 0.0);
         Panel {
@@ -90,6 +91,29 @@ impl BarChart {
             right,
             bottom,
         }
+    }
+
+    /// Draws the axis at the height `axis_y`, with its grid lines and the SLO limit. Omits the label
+    /// of a tick if it would overlap the previous label.
+    fn draw_axis(&self, axis_y: f64) -> Canvas {
+        let mut canvas = Canvas::default();
+        let mut next_free_x = f64::NEG_INFINITY;
+        for (tick, label) in &self.scale.ticks {
+            let x = self.to_x(*tick);
+            canvas.path(&format!("M{x:.1} 0V{axis_y}"), GRID, 1.0);
+            if x - text_width(label) / 2.0 >= next_free_x {
+                canvas.text((x, axis_y + LINE_HEIGHT), MIDDLE, label);
+                next_free_x = x + text_width(label) / 2.0 + CHARACTER_WIDTH;
+            }
+        }
+        canvas.path(&format!("M0 {axis_y}H{PLOT_WIDTH}"), AXIS, 1.0);
+
+        if let Some(limit) = self.limit {
+            let x = self.to_x(limit);
+            canvas.path(&format!("M{x:.1} 0V{axis_y}"), Stroke::LIMIT, 1.5);
+            canvas.text((x, -4.0), MIDDLE, "SLO");
+        }
+        canvas
     }
 
     fn to_x(&self, value: f64) -> f64 {

@@ -42,34 +42,43 @@ impl Curves<'_> {
         let high = heights.reduce(f64::max)?;
         let mut positions = unique(self.points.iter().map(|point| point.x));
         positions.sort_by(f64::total_cmp);
+
         let names = unique(self.points.iter().map(|point| point.line));
         let strokes = strokes(&names);
-        let line = |plot: &str, name: &str| {
-            let points = self.points.iter();
-            let points = points.filter(|point| point.plot == plot && point.line == name);
-            let mut samples: Vec<_> = points
-                .map(|point| Sample::new(point.x, Some(point.y)))
-                .collect();
-            samples.sort_by(|a, b| a.x.total_cmp(&b.x));
-            Line {
+        let mut facets = Vec::new();
+        for plot in unique(self.points.iter().map(|point| point.plot.as_str())) {
+            let lines = names.iter().map(|&name| Line {
                 label: name.to_owned(),
                 stroke: strokes[name],
                 kind: LineKind::Measured,
-                samples,
-            }
-        };
-        let facet = |plot: &str| Facet {
-            title: plot.to_owned(),
-            lines: names.iter().map(|name| line(plot, name)).collect(),
-            spans: Vec::new(),
-        };
-        let plots = unique(self.points.iter().map(|point| point.plot.as_str()));
+                samples: self.samples(plot, name),
+            });
+            facets.push(Facet {
+                title: plot.to_owned(),
+                lines: lines.collect(),
+                spans: Vec::new(),
+            });
+        }
+
         let chart = LineChart {
             title: self.title.to_owned(),
             x: Scale::for_values(self.x_title, &positions),
             y: Scale::for_results(self.y_title, low, high, high),
-            facets: Facets::wrapped(plots.into_iter().map(facet).collect()),
+            facets: Facets::wrapped(facets),
         };
+
         Some(svg::stack(&[chart.draw()], &self.caption))
+    }
+
+    /// Returns the samples of one line in one plot, from left to right.
+    fn samples(&self, plot: &str, line: &str) -> Vec<Sample> {
+        let mut samples: Vec<_> = self
+            .points
+            .iter()
+            .filter(|point| point.plot == plot && point.line == line)
+            .map(|point| Sample::new(point.x, Some(point.y)))
+            .collect();
+        samples.sort_by(|a, b| a.x.total_cmp(&b.x));
+        samples
     }
 }

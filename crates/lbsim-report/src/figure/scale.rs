@@ -108,7 +108,8 @@ impl Scale {
     /// Creates an axis for the `values` of a sweep, which must ascend. The axis is logarithmic if
     /// the values span a wide range and a logarithm spaces them more evenly.
     pub(super) fn for_values(title: &str, values: &[f64]) -> Self {
-        let (low, high) = (values[0], values[values.len() - 1]);
+        let low = values[0];
+        let high = values[values.len() - 1];
         let widest_gap = |transform: fn(f64) -> f64| {
             let gaps = values
                 .array_windows()
