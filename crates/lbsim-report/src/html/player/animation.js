@@ -13,13 +13,13 @@ const MAX_SMOOTH_SERVERS = 5000;
 /** The most crosses that rise from one node for the failed requests of one frame. */
 const MAX_FAILURE_MARKS = 8;
 /** The height of a row of fault labels below the timeline in rem, and the most rows with full labels. */
-const LANE_HEIGHT = 1.5,
-  MAX_LANES = 8;
+const LANE_HEIGHT = 1.5;
+const MAX_LANES = 8;
 /** The smallest size in pixels to which a text shrinks in order to fit. */
 const MIN_FONT_SIZE = 10;
 const SPEEDS = [0.1, 0.5, 1, 2, 10];
-const PLAY_ICON = 'M4 2l10 6-10 6z',
-  PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
+const PLAY_ICON = 'M4 2l10 6-10 6z';
+const PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
 /** The names of the sides' colors in `animation.css`. */
 const HUES = [...'abcdef'];
 /** The policies that have the same color in every figure. */
@@ -161,15 +161,15 @@ class StreamReader {
  * long animation small.
  */
 function decodeFrame(bytes, { servers, view_stride }) {
-  const data = new DataView(bytes.buffer),
-    [u16, u32] = [at => data.getUint16(at, true), at => data.getUint32(at, true)];
-  const [p50, p99] = [4, 8].map(at => data.getFloat32(at, true)),
-    [failed, ended, arrived, held, attemptsPerMessage] = [12, 16, 20, 24, 28].map(u32);
-  const open = new Uint16Array(servers).map((_, k) => u16(33 + 5 * k)),
-    queued = new Uint16Array(servers).map((_, k) => u16(35 + 5 * k)),
-    state = new Uint8Array(servers).map((_, k) => bytes[37 + 5 * k]);
-  const nodesStart = 33 + 5 * servers,
-    nodeSize = 11 + 3 * Math.ceil(servers / view_stride);
+  const data = new DataView(bytes.buffer);
+  const [u16, u32] = [at => data.getUint16(at, true), at => data.getUint32(at, true)];
+  const [p50, p99] = [4, 8].map(at => data.getFloat32(at, true));
+  const [failed, ended, arrived, held, attemptsPerMessage] = [12, 16, 20, 24, 28].map(u32);
+  const open = new Uint16Array(servers).map((_, k) => u16(33 + 5 * k));
+  const queued = new Uint16Array(servers).map((_, k) => u16(35 + 5 * k));
+  const state = new Uint8Array(servers).map((_, k) => bytes[37 + 5 * k]);
+  const nodesStart = 33 + 5 * servers;
+  const nodeSize = 11 + 3 * Math.ceil(servers / view_stride);
   const nodes = Array.from({ length: bytes[32] }, (_, node) => {
     const at = nodesStart + node * nodeSize;
     return {
@@ -225,16 +225,18 @@ class AnimationData {
   constructor(header) {
     Object.assign(this, header);
     const columns = (...names) => names.map(name => [name, new Float64Array(this.frames)]);
-    const fixed = header.sides.map(side => POLICY_HUES.get(side.policy)),
-      free = HUES.filter(hue => !fixed.includes(hue));
-    const { servers, nodes, view_stride, groups, zones } = header,
-      slots = new Uint16Array(servers);
+    const policyHues = header.sides.map(side => POLICY_HUES.get(side.policy));
+    const freeHues = HUES.filter(hue => !policyHues.includes(hue));
+
+    const { servers, nodes, view_stride, groups, zones } = header;
+    const slots = new Uint16Array(servers);
     for (const { first, count, concurrency } of groups)
       slots.fill(concurrency, first, first + count);
+
     this.sides = header.sides.map((side, index) => {
       return {
         ...side,
-        hue: fixed[index] ?? free.shift() ?? HUES[index % HUES.length],
+        hue: policyHues[index] ?? freeHues.shift() ?? HUES[index % HUES.length],
         servers,
         zones,
         nodes,
@@ -270,6 +272,7 @@ class AnimationData {
         ),
       };
     });
+
     this.events.sort((a, b) => a.from_s - b.from_s);
     this.framesLoaded = 0;
     /** The longest queue of any server, on any side. */
@@ -288,9 +291,9 @@ class AnimationData {
   /** Reads all frames, and then the `results` of all sides. */
   async read(reader, onFrame) {
     for (let sequence = 0; sequence < this.frames * this.sides.length; sequence++) {
-      const index = sequence % this.sides.length,
-        side = this.sides[index],
-        bytes = await reader.frame();
+      const index = sequence % this.sides.length;
+      const side = this.sides[index];
+      const bytes = await reader.frame();
       if (!bytes) break;
       this.add(side, decodeFrame(bytes, side));
       if (index === this.sides.length - 1) onFrame(++this.framesLoaded);
@@ -301,21 +304,27 @@ class AnimationData {
   }
 
   add(side, frame) {
-    const i = this.framesLoaded,
-      previous = i ? i - 1 : 0,
-      secondAgo = i - Math.round(1 / this.step_s),
-      { failed, ended, arrived, open, queued, state } = frame;
-    [side.p50[i], side.p99[i]] = [frame.p50, frame.p99];
-    [side.failures[i], side.held[i]] = [failed, frame.held];
+    const i = this.framesLoaded;
+    const previous = i ? i - 1 : 0;
+    const secondAgo = i - Math.round(1 / this.step_s);
+
+    const { failed, ended, arrived } = frame;
+    side.failures[i] = failed;
+    side.held[i] = frame.held;
     side.failed[i] = side.failed[previous] + failed;
     side.ended[i] = side.ended[previous] + ended;
     side.in_flight[i] = side.in_flight[previous] + arrived - ended;
+
+    side.p50[i] = frame.p50;
+    side.p99[i] = frame.p99;
     // In the first second, only the fastest requests have ended.
     if (secondAgo >= 0 && side.p99[i] < this.minP99) this.minP99 = side.p99[i];
     if (side.p99[i] > this.maxP99) this.maxP99 = side.p99[i];
-    let slots = 0,
-      busy = 0,
-      hanging = 0;
+
+    const { open, queued, state } = frame;
+    let slots = 0;
+    let busy = 0;
+    let hanging = 0;
     for (let k = 0; k < side.servers; k++) {
       if (state[k] !== ABSENT) slots += side.slots[k];
       const busyWorkers = Math.min(open[k] - queued[k], side.slots[k]);
@@ -324,6 +333,10 @@ class AnimationData {
       side.longest[i] = Math.max(side.longest[i], open[k] - busyWorkers);
     }
     this.maxWaiting = Math.max(this.maxWaiting, side.longest[i]);
+    side.shares[i] = busy / (slots || 1);
+    const lastSecond = side.shares.subarray(Math.max(0, secondAgo + 1), i + 1);
+    side.busy[i] = sumOf(lastSecond) / lastSecond.length;
+
     const isSwallowing = this.events.some(
       event => swallowsRequests(event) && isActive(event, (i + 1) * this.step_s),
     );
@@ -335,29 +348,34 @@ class AnimationData {
     // After the fault, `stuck` is only an estimate, whose noise would look like errors.
     side.got_stuck[i] =
       side.got_stuck[previous] + (isSwallowing ? side.stuck[i] - side.stuck[previous] : 0);
-    const inLastSecond = column => column[i] - (column[secondAgo] ?? 0),
-      gotStuck = Math.max(0, inLastSecond(side.got_stuck)),
-      total = inLastSecond(side.ended) + gotStuck || 1;
+
+    const inLastSecond = column => column[i] - (column[secondAgo] ?? 0);
+    const gotStuck = Math.max(0, inLastSecond(side.got_stuck));
+    const total = inLastSecond(side.ended) + gotStuck || 1;
     side.error_rate[i] = (inLastSecond(side.failed) + gotStuck) / total;
     side.stuck_rate[i] = gotStuck / total;
     this.maxErrorRate = Math.max(this.maxErrorRate, side.error_rate[i]);
-    side.shares[i] = busy / (slots || 1);
-    const lastSecond = side.shares.subarray(Math.max(0, secondAgo + 1), i + 1);
-    side.busy[i] = sumOf(lastSecond) / lastSecond.length;
+
+    this.addMessages(side, frame);
+    side.frames.push(frame);
+  }
+
+  /** Counts the messages of a new frame, and decides how many of its failed requests are drawn. */
+  addMessages(side, frame) {
     for (const { kind, delay_s } of frame.messages()) {
       side.messageCounts[kind]++;
       side.hasGossip ||= kind === GOSSIP;
       side.maxDelay_s = Math.max(side.maxDelay_s, delay_s);
     }
+
     // Failed requests are sampled like the recorded attempts, but the first one is always drawn.
-    const byNode = frame.nodes.map(node => node.failed),
-      marks = count => Math.ceil(count / frame.attemptsPerMessage);
+    const byNode = frame.nodes.map(node => node.failed);
+    const marks = count => Math.ceil(count / frame.attemptsPerMessage);
     frame.failureMarks = [...byNode, failed - sumOf(byNode)].map((count, node) => {
       const before = side.failedByNode[node] ?? 0;
       side.failedByNode[node] = before + count;
       return Math.min(MAX_FAILURE_MARKS, marks(before + count) - marks(before));
     });
-    side.frames.push(frame);
   }
 
   /**
@@ -368,8 +386,8 @@ class AnimationData {
   lostBacklog({ in_flight }, i) {
     const fault = this.events.find(swallowsRequests);
     if (!fault || fault.from_s > i * this.step_s) return 0;
-    const before = fault.from_s ? in_flight[this.frame(fault.from_s)] : 0,
-      growth = in_flight[i] - before;
+    const before = fault.from_s ? in_flight[this.frame(fault.from_s)] : 0;
+    const growth = in_flight[i] - before;
     return growth > SIGNIFICANT_DEVIATIONS * Math.sqrt(in_flight[i] + before) ? growth : 0;
   }
 
@@ -433,6 +451,7 @@ class Player {
       selectedNode: null,
     });
     this.allowsMotion = !matchMedia('(prefers-reduced-motion: reduce)').matches;
+
     element.classList.add('animation', 'lbsim');
     element.innerHTML = PLAYER_HTML;
     const names = [
@@ -449,6 +468,7 @@ class Player {
       'hidden',
     ];
     this.parts = Object.fromEntries(names.map(name => [name, element.querySelector(`.${name}`)]));
+
     this.range = element.querySelector('input');
     this.range.oninput = () => this.seek(Number(this.range.value));
     this.parts.view.firstChild.onclick = () => this.options.onCrashNode(this.selectedNode);
@@ -464,6 +484,7 @@ class Player {
         return button;
       }),
     );
+
     this.setSpeed(1);
     this.play(this.allowsMotion);
     (options.keys ?? element).addEventListener('keydown', event => this.handleKey(event));
@@ -481,11 +502,11 @@ class Player {
    * resolves after the last frame.
    */
   async show(source) {
-    const reader = new StreamReader(source),
-      animation = new AnimationData(JSON.parse(await reader.line()));
+    const reader = new StreamReader(source);
+    const animation = new AnimationData(JSON.parse(await reader.line()));
     if (this.element.dataset.colors) this.useColors(animation.sides);
-    const deadline = performance.now() + 700,
-      framesPerSecond = Math.min(animation.frames, Math.ceil(1 / animation.step_s));
+    const deadline = performance.now() + 700;
+    const framesPerSecond = Math.min(animation.frames, Math.ceil(1 / animation.step_s));
     animation.shown = new Promise((resolve, reject) => {
       const begin = () => resolve(animation === this.animation || this.activate(animation));
       animation.complete = animation.read(reader, framesLoaded => {
@@ -525,15 +546,15 @@ class Player {
   }
 
   showSides() {
-    const { sides } = this.parts,
-      { onPolicy } = this.options;
+    const { sides } = this.parts;
+    const { onPolicy } = this.options;
     this.parts.key.className = `key ${this.animation.sides[0].hue}`;
     this.element.classList.toggle('has-faults', this.animation.events.length > 0);
     this.element.classList.toggle('has-stuck', this.animation.canGetStuck);
     while (sides.children.length > this.animation.sides.length) sides.lastChild.remove();
     while (sides.children.length < this.animation.sides.length) {
-      const index = sides.children.length,
-        side = sides.appendChild(document.createElement('section'));
+      const index = sides.children.length;
+      const side = sides.appendChild(document.createElement('section'));
       side.innerHTML = SIDE_HTML;
       side.querySelector('h2').onclick = () => this.options.onPolicy?.(index);
       this.enableSelection(side.querySelector('canvas'), index);
@@ -544,13 +565,13 @@ class Player {
       if (!heading.querySelector('button') === Boolean(onPolicy)) {
         heading.replaceChildren(...(onPolicy ? [document.createElement('button')] : []));
       }
-      const buttons = sides.children[index].querySelector('.nodes'),
-        { length } = this.animation.sides[index].frames[0].nodes;
+      const buttons = sides.children[index].querySelector('.nodes');
+      const { length } = this.animation.sides[index].frames[0].nodes;
       // Buttons that stay keep the keyboard focus.
       while (buttons.children.length > length) buttons.lastChild.remove();
       while (buttons.children.length < length) {
-        const node = buttons.children.length,
-          button = buttons.appendChild(document.createElement('button'));
+        const node = buttons.children.length;
+        const button = buttons.appendChild(document.createElement('button'));
         button.ariaLabel = button.title = `Show the view of load balancer ${node}`;
         button.onclick = () => this.selectNode(node === this.selectedNode ? null : node);
       }
@@ -583,17 +604,17 @@ class Player {
    * Returns the lane of each label.
    */
   placeEvents() {
-    const { events, duration_s } = this.animation,
-      { rem } = this.theme,
-      { clientWidth: width } = this.parts.plot,
-      x = time_s => width * Math.min(1, time_s / duration_s),
-      laneEnds = [];
+    const { events, duration_s } = this.animation;
+    const { rem } = this.theme;
+    const { clientWidth: width } = this.parts.plot;
+    const x = time_s => width * Math.min(1, time_s / duration_s);
+    const laneEnds = [];
     const lanes = [...this.parts.events.children].map((label, index) => {
-      const event = events[index],
-        fittedLeft = () => Math.min(x(event.from_s), width - label.offsetWidth);
+      const event = events[index];
+      const fittedLeft = () => Math.min(x(event.from_s), width - label.offsetWidth);
       label.className = '';
-      const freeLane = laneEnds.findIndex(end => end <= fittedLeft()),
-        lane = freeLane < 0 ? Math.min(MAX_LANES, laneEnds.length) : freeLane;
+      const freeLane = laneEnds.findIndex(end => end <= fittedLeft());
+      const lane = freeLane < 0 ? Math.min(MAX_LANES, laneEnds.length) : freeLane;
       label.classList.toggle('mark', lane === MAX_LANES);
       const left = fittedLeft();
       laneEnds[lane] = Math.max(left + label.offsetWidth + rem / 2, x(endOf(event, duration_s)));
@@ -726,8 +747,8 @@ class Player {
 
   /** Reads the current colors and font from the style sheet, and redraws. */
   refreshTheme() {
-    const probe = this.element.appendChild(document.createElement('i')),
-      style = getComputedStyle(probe);
+    const probe = this.element.appendChild(document.createElement('i'));
+    const style = getComputedStyle(probe);
     this.theme = {
       font: style.fontFamily,
       rem: parseFloat(getComputedStyle(document.documentElement).fontSize),
@@ -742,17 +763,17 @@ class Player {
   }
 
   draw(now) {
-    const { animation, theme, parts, range } = this,
-      t = Math.min(this.t, animation.end_s),
-      i = animation.frame(t);
+    const { animation, theme, parts, range } = this;
+    const t = Math.min(this.t, animation.end_s);
+    const i = animation.frame(t);
     // While playing, text changes only five times per second, so that it can be read. The number of
     // load balancers that know of a crash cannot wait, because the picture shows it too.
-    const convergence = describeConvergence(animation, i),
-      updatesText =
-        !this.isPlaying ||
-        !this.lastTextUpdate ||
-        now - this.lastTextUpdate > 200 ||
-        convergence !== this.convergence;
+    const convergence = describeConvergence(animation, i);
+    const updatesText =
+      !this.isPlaying ||
+      !this.lastTextUpdate ||
+      now - this.lastTextUpdate > 200 ||
+      convergence !== this.convergence;
     if (updatesText) {
       Object.assign(this, { lastTextUpdate: now, convergence });
       this.element.classList.toggle('has-view', this.selectedNode !== null);
@@ -788,10 +809,10 @@ class Player {
 
   /** Draws one side. Returns what `drawFleet` does. */
   drawSide(index, i, t, updatesText) {
-    const { animation, theme } = this,
-      side = animation.sides[index];
-    const element = this.parts.sides.children[index],
-      canvas = element.querySelector('canvas');
+    const { animation, theme } = this;
+    const side = animation.sides[index];
+    const element = this.parts.sides.children[index];
+    const canvas = element.querySelector('canvas');
     if (updatesText) {
       const { labels, values, errorRate } = describeMetrics(animation, index, i);
       labels.forEach((label, k) => setText(element.querySelectorAll('dt')[k], label));
@@ -819,9 +840,9 @@ class Player {
 
   /** Shows the line about the selected load balancer, and the legend. */
   showNotes(i) {
-    const { animation, selectedNode } = this,
-      { sides } = animation,
-      [crash, text] = this.parts.view.children;
+    const { animation, selectedNode } = this;
+    const { sides } = animation;
+    const [crash, text] = this.parts.view.children;
     const partial = sides.find(side => side.nodes > side.frames[i].nodes.length),
       drawn =
         partial &&
@@ -831,9 +852,9 @@ class Player {
     crash.hidden = !this.options.onCrashNode || !sides[0].frames[i].nodes[selectedNode];
     crash.disabled = !sides[0].frames[i].nodes[selectedNode]?.isRunning;
 
-    const perDot = requestsPerDot(animation, this.speed),
-      [{ perBlock }] = this.drawings,
-      hasFailures = sides.some(side => side.failed[animation.framesLoaded - 1]);
+    const perDot = requestsPerDot(animation, this.speed);
+    const [{ perBlock }] = this.drawings;
+    const hasFailures = sides.some(side => side.failed[animation.framesLoaded - 1]);
     const entries = [
       ['dot', `1 dot = ${pluralize(perDot, 'request')}`, true],
       ['square pale', 'in service', true],

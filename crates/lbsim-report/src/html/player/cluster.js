@@ -8,8 +8,8 @@
 /** The kinds of messages in a frame. */
 const [ATTEMPT, FAILURE, HEARTBEAT, GOSSIP, DOWN_REPORT, HEALTH_CHECK] = [0, 1, 2, 3, 4, 5];
 /** The shortest time for which a message is visible, in seconds of the viewer's time. */
-const SERVER_TRANSIT_S = 0.8,
-  NODE_TRANSIT_S = 0.5;
+const SERVER_TRANSIT_S = 0.8;
+const NODE_TRANSIT_S = 0.5;
 /**
  * For each kind of message, its `transit_s`, and the most `marks` that a side shows at one time on
  * average. With more, the eye cannot follow a single mark. Failures are sampled like attempts.
@@ -31,8 +31,8 @@ const LANE_TIME = 0.7;
 /** The longest delay of a message that is drawn in full, in simulated seconds. */
 const MAX_DELAY_S = 5;
 /** More messages of one kind get fainter or smaller, so that the others stay visible. */
-const MAX_BOLD_MESSAGES = 12,
-  MAX_BOLD_FAILURES = 60;
+const MAX_BOLD_MESSAGES = 12;
+const MAX_BOLD_FAILURES = 60;
 /** SVG paths that fit into a square from -5 to 5. The legend uses them too. */
 const SHAPES = {
   dot: 'M-3 0a3 3 0 106 0a3 3 0 10-6 0',
@@ -48,12 +48,12 @@ const nodeName = node => `LB\u00a0${node}`;
 
 /** Describes the view of a node in frame `i`, for the line below the sides. */
 function describeView({ sides }, i, node) {
-  const side = sides.find(side => side.frames[i].nodes[node]),
-    name = nodeName(node);
+  const side = sides.find(side => side.frames[i].nodes[node]);
+  const name = nodeName(node);
   if (!side) return 'Select a load balancer (LB) to see its view of the servers.';
   if (!side.frames[i].nodes[node].isRunning) return `${name} is not running, and has no view.`;
-  const withNode = sides.filter(({ frames }) => frames[i].nodes[node]),
-    ages = withNode.flatMap(({ frames }) => frames[i].nodes[node].age_ms ?? []);
+  const withNode = sides.filter(({ frames }) => frames[i].nodes[node]);
+  const ages = withNode.flatMap(({ frames }) => frames[i].nodes[node].age_ms ?? []);
   if (!ages.length) return `${name} has no load reports, and counts only the requests that it has sent.`;
   const isPartial = withNode.some(({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing)),
     range = [Math.min(...ages), Math.max(...ages)].map(ms => formatDuration(+ms.toPrecision(1))),
@@ -70,17 +70,17 @@ function describeView({ sides }, i, node) {
  * `registry` if the side has one. Above them is room for gossip and failed requests.
  */
 function layoutNodes({ width, theme: { rem } }, { sides }, side, i) {
-  const recorded = side.frames[i].nodes.length,
-    count = recorded + (side.nodes > recorded),
+  const recorded = side.frames[i].nodes.length;
+  const count = recorded + (side.nodes > recorded),
     // The registry takes the place of two nodes.
     places = count + (side.has_registry ? 2 : 0),
     pitch = Math.min(width / places, rem * 12);
   // All sides get the same room, because the scale of the queues depends on what is left.
-  const hasArcs = sides.some(side => side.hasGossip || side.has_registry),
-    y = hasArcs ? clamp(rem * 1.6, width * 0.07, rem * 4) : rem * 1.1;
+  const hasArcs = sides.some(side => side.hasGossip || side.has_registry);
+  const y = hasArcs ? clamp(rem * 1.6, width * 0.07, rem * 4) : rem * 1.1;
   const boxAt = (place, maxWidth) => {
-    const center = width / 2 + (place - (places - 1) / 2) * pitch,
-      boxWidth = Math.min(maxWidth - 3, rem * 7);
+    const center = width / 2 + (place - (places - 1) / 2) * pitch;
+    const boxWidth = Math.min(maxWidth - 3, rem * 7);
     return { x: center - boxWidth / 2, y, width: boxWidth, height: rem * 2, center };
   };
   return {
@@ -94,9 +94,9 @@ const CRASHED = { notes: ['✕ crashed', '✕'], edge: 'red', text: 'red', halo:
 
 /** Draws a box. `title` and `notes` are alternative texts, from long to short. */
 function drawBox(pen, { x, y, width, height, center }, look) {
-  const { title, notes = [], fill = 'raised', edge = 'soft', text = 'ink', halo } = look,
-    { rem } = pen.theme,
-    box = new Path2D();
+  const { title, notes = [], fill = 'raised', edge = 'soft', text = 'ink', halo } = look;
+  const { rem } = pen.theme;
+  const box = new Path2D();
   box.roundRect(x + 0.5, y + 0.5, width - 1, height - 1, 5);
   pen.fill(fill, box);
   if (edge === 'red') pen.hatch(box);
@@ -108,8 +108,8 @@ function drawBox(pen, { x, y, width, height, center }, look) {
 
 /** Draws the registry and, while it is up, the paths on which it publishes changes of status. */
 function drawRegistry(pen, { events, step_s }, i, registry, boxes) {
-  const title = ['Registry'],
-    time_s = (i + 1) * step_s;
+  const title = ['Registry'];
+  const time_s = (i + 1) * step_s;
   if (events.some(event => event.kind === 'registry_crash' && isActive(event, time_s)))
     return drawBox(pen, registry, { title, ...CRASHED });
   const arcs = new Path2D();
@@ -122,13 +122,13 @@ function drawRegistry(pen, { events, step_s }, i, registry, boxes) {
 
 /** Draws the nodes. A node that believes servers to be down says so. */
 function drawNodes(pen, { events, step_s }, side, i, boxes, selectedNode) {
-  const { nodes } = side.frames[i],
-    joins = events.filter(event => event.kind === 'node_join' && event.from_s > i * step_s),
-    notStarted = joins.flatMap(event => expandIds(event.ids));
+  const { nodes } = side.frames[i];
+  const joins = events.filter(event => event.kind === 'node_join' && event.from_s > i * step_s);
+  const notStarted = joins.flatMap(event => expandIds(event.ids));
   boxes.forEach((box, id) => {
-    const node = nodes[id],
-      others = formatCount(side.nodes - nodes.length),
-      look = { title: [nodeName(id), id] };
+    const node = nodes[id];
+    const others = formatCount(side.nodes - nodes.length);
+    const look = { title: [nodeName(id), id] };
     if (!node)
       Object.assign(look, { title: [`${others} more`, `+${others}`], edge: 'line', text: 'soft' });
     else if (!node.isRunning && notStarted.includes(id))
@@ -169,8 +169,8 @@ function messagesPerMark({ end_s }, { messageCounts }, kind, speed) {
 /** Returns the number of attempts for which one dot stands, on all sides. */
 function requestsPerDot(animation, speed) {
   const needed = animation.sides.map(side => {
-    const { attemptsPerMessage } = side.frames[0],
-      perMark = attemptsPerMessage * messagesPerMark(animation, side, ATTEMPT, speed);
+    const { attemptsPerMessage } = side.frames[0];
+    const perMark = attemptsPerMessage * messagesPerMark(animation, side, ATTEMPT, speed);
     return Math.max(attemptsPerMessage, roundUpNice(perMark));
   });
   return Math.max(...needed);
@@ -182,10 +182,10 @@ function requestsPerDot(animation, speed) {
  * landed.
  */
 function messagesInTransit(animation, side, t, speed) {
-  const { frames, maxDelay_s } = side,
-    longest_s = SERVER_TRANSIT_S * speed + Math.min(maxDelay_s, MAX_DELAY_S),
-    last = animation.frame(t + longest_s) + 2,
-    inTransit = [];
+  const { frames, maxDelay_s } = side;
+  const longest_s = SERVER_TRANSIT_S * speed + Math.min(maxDelay_s, MAX_DELAY_S);
+  const last = animation.frame(t + longest_s) + 2;
+  const inTransit = [];
   const drawnShares = MESSAGE_KINDS.map((_, kind) =>
     kind === ATTEMPT || kind === FAILURE
       ? frames[0].attemptsPerMessage / requestsPerDot(animation, speed)
@@ -213,21 +213,21 @@ function messagesInTransit(animation, side, t, speed) {
  * lane between the `boxes` and `laneBottom`. `serverPoint(k)` returns where it meets server `k`.
  */
 function drawMessages(pen, animation, side, { boxes, registry, laneBottom, serverPoint }, { t, speed }) {
-  const messages = messagesInTransit(animation, side, t, speed),
-    boxOf = node => boxes[Math.min(node, boxes.length - 1)],
-    scale = pen.theme.rem / 15;
+  const messages = messagesInTransit(animation, side, t, speed);
+  const boxOf = node => boxes[Math.min(node, boxes.length - 1)];
+  const scale = pen.theme.rem / 15;
   const pointOf = ({ kind, node, peer }, progress) => {
-    const { center, y, height } = kind === HEARTBEAT && node === REGISTRY ? registry : boxOf(node),
-      [x, top] = serverPoint(peer),
-      share = kind === ATTEMPT || kind === HEALTH_CHECK ? progress : 1 - progress;
+    const { center, y, height } = kind === HEARTBEAT && node === REGISTRY ? registry : boxOf(node);
+    const [x, top] = serverPoint(peer);
+    const share = kind === ATTEMPT || kind === HEALTH_CHECK ? progress : 1 - progress;
     if (share > LANE_TIME)
       return [x, laneBottom + ((top - laneBottom) * (share - LANE_TIME)) / (1 - LANE_TIME)];
     // The sideways movement slows down, so that the path has no corner.
     const down = share / LANE_TIME;
     return [x + (center - x) * (1 - down) ** 2, y + height + (laneBottom - y - height) * down];
   };
-  const ofKind = kind => messages.filter(message => message.kind === kind),
-    pointsOf = kind => ofKind(kind).map(message => pointOf(message, message.progress));
+  const ofKind = kind => messages.filter(message => message.kind === kind);
+  const pointsOf = kind => ofKind(kind).map(message => pointOf(message, message.progress));
   const drawTrails = (kind, color) => {
     const trails = new Path2D();
     for (const message of ofKind(kind)) {
@@ -271,14 +271,14 @@ function drawGossip(pen, messages, boxOf, { shape, color, size }) {
 
 /** Draws the requests that failed for their clients, as crosses that rise from their nodes. */
 function drawFailedRequests(pen, animation, { frames }, boxes, t, speed) {
-  const length_s = NODE_TRANSIT_S * speed,
-    points = [];
+  const length_s = NODE_TRANSIT_S * speed;
+  const points = [];
   for (let i = animation.frame(t - length_s); i <= animation.frame(t); i++) {
     frames[i].failureMarks.forEach((count, node) => {
       for (let nth = 0; nth < count && boxes[node]; nth++) {
-        const { x, y, width } = boxes[node],
-          spread = pseudoRandom(i * 31 + node * 7 + nth),
-          progress = (t - (i + 1) * animation.step_s) / length_s;
+        const { x, y, width } = boxes[node];
+        const spread = pseudoRandom(i * 31 + node * 7 + nth);
+        const progress = (t - (i + 1) * animation.step_s) / length_s;
         if (progress >= 0 && progress < 1)
           points.push([x + width * spread, y - 5 - (y - 10) * progress]);
       }
@@ -297,8 +297,8 @@ function drawCrosses(pen, points, size) {
 }
 
 /** The height of the rows of a view, and the width of their labels, in rem. */
-const VIEW_HEIGHT = 3.9,
-  VIEW_LABEL_WIDTH = 4.6;
+const VIEW_HEIGHT = 3.9;
+const VIEW_LABEL_WIDTH = 4.6;
 
 /**
  * Returns what a node believes about the server at position `n` of its view. A view without queues
@@ -317,11 +317,11 @@ const believedState = ({ counts_queue }, { load, status }, n) => ({
  * policy counts is off by a factor of two and by the server's whole capacity.
  */
 function compareView(animation, side, i, node) {
-  const { open, queued, state, nodes } = side.frames[i],
-    failing = failingServers(animation, side, i);
+  const { open, queued, state, nodes } = side.frames[i];
+  const failing = failingServers(animation, side, i);
   return Array.from({ length: Math.ceil(side.servers / side.view_stride) }, (_, n) => {
-    const k = n * side.view_stride,
-      actual = {
+    const k = n * side.view_stride;
+    const actual = {
         inService: open[k] - queued[k],
         queued: queued[k],
         isDown: failing.has(k),
@@ -348,10 +348,11 @@ function compareView(animation, side, i, node) {
  * Returns `hasFullBars`, as `drawFleet` does.
  */
 function drawView(pen, animation, side, i, node, top, maxLoad) {
-  const { rem } = pen.theme,
-    cells = compareView(animation, side, i, node),
-    pitch = pen.width / cells.length,
-    fitsNumbers = pitch > rem * 0.52 * String(Math.max(10, maxLoad)).length;
+  const { rem } = pen.theme;
+  const cells = compareView(animation, side, i, node);
+  const pitch = pen.width / cells.length;
+  const fitsNumbers = pitch > rem * 0.52 * String(Math.max(10, maxLoad)).length;
+
   const labels = [
       ...(fitsNumbers ? [['Queued'], ['In service']] : [['Actual load', 'Actual']]),
       [`${nodeName(node)} view`, 'View'],
@@ -360,18 +361,20 @@ function drawView(pen, animation, side, i, node, top, maxLoad) {
     rowHeight = (rem * VIEW_HEIGHT - 2) / labels.length,
     firstCounted = fitsNumbers && !side.counts_queue ? 1 : 0,
     middleOf = row => top + (row + 0.5) * rowHeight;
-  cells.forEach(({ actual, believed, isWrong, isStatusWrong }, n) => {
-    const x = (n + 0.5) * pitch;
+
+  cells.forEach(({ actual, believed, isWrong, isStatusWrong }, column) => {
+    const x = (column + 0.5) * pitch;
     if (isWrong) {
-      const frame = new Path2D(),
-        y = top + firstCounted * rowHeight;
-      frame.roundRect(n * pitch + 1, y, pitch - 2, (labels.length - firstCounted) * rowHeight, 4);
+      const frame = new Path2D();
+      const y = top + firstCounted * rowHeight;
+      frame.roundRect(column * pitch + 1, y, pitch - 2, (labels.length - firstCounted) * rowHeight, 4);
       if (isStatusWrong) pen.fill('red-pale', frame, 0.7);
       // A bar would be invisible in front of its own color.
       else if (fitsNumbers) pen.fill(`${side.hue}-pale`, frame, 0.7);
       else pen.fill('line', frame, 0.7);
     }
-    const write = (text, row) =>
+
+    const writeCell = (text, row) =>
       pen.write(text, x, middleOf(row) + rem * 0.3, {
         align: 'center',
         color: row < firstCounted ? 'soft' : 'ink',
@@ -391,17 +394,20 @@ function drawView(pen, animation, side, i, node, top, maxLoad) {
       else if (isDown) pen.stamp('cross', 'red', [[x, middleOf(row)]], clamp(0.5, pitch / 11, 1.1));
       return isUnused || isDown;
     };
+
     if (!markUnavailable(actual, viewRow - 1)) {
-      if (fitsNumbers) [actual.queued, actual.inService].forEach(write);
+      if (fitsNumbers) [actual.queued, actual.inService].forEach(writeCell);
       else {
         bar(`${side.hue}-pale`, 0, actual.inService, 0);
         bar(side.hue, actual.inService, actual.inService + actual.queued, 0);
       }
     }
+
     if (!side.frames[i].nodes[node].isRunning || markUnavailable(believed, viewRow)) return;
-    if (fitsNumbers) write(believed.isFull ? 'full' : believed.load, viewRow);
+    if (fitsNumbers) writeCell(believed.isFull ? 'full' : believed.load, viewRow);
     else bar(believed.isFull ? 'ink' : 'muted', 0, believed.load, viewRow);
   });
+
   const margin = rem * VIEW_LABEL_WIDTH;
   pen.bar('line', -margin, top + viewRow * rowHeight, pen.width + margin, 1);
   labels.forEach((label, row) =>

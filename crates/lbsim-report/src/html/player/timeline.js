@@ -30,9 +30,9 @@ function timelineCharts(animation) {
   const maxRate = roundUpEven(100 * maxErrorRate) / 100,
     errorTitle = canGetStuck ? 'Failed or stuck requests' : 'Error rate',
     errors = linear(errorTitle, 'error_rate', maxRate, rate => `${+(100 * rate).toFixed(1)}%`);
-  const maxLatency = roundUpEven(maxP99),
-    latencyTitle = maxErrorRate ? 'p99 of successes and timeouts' : 'p99 latency',
-    latency = { ...linear(latencyTitle, 'p99', maxLatency, formatDuration), isFilled: false };
+  const maxLatency = roundUpEven(maxP99);
+  const latencyTitle = maxErrorRate ? 'p99 of successes and timeouts' : 'p99 latency';
+  const latency = { ...linear(latencyTitle, 'p99', maxLatency, formatDuration), isFilled: false };
   if (maxP99 > MAX_LINEAR_RANGE * minP99) {
     const [min, max] = [roundUpNice(minP99 / 2.5), roundUpNice(maxP99)];
     latency.marks = [];
@@ -48,20 +48,20 @@ function timelineCharts(animation) {
  * of each fault shows how long it lasts. `lanes` has the row of each label.
  */
 function drawTimeline(pen, animation, t, left, right, lanes) {
-  const { rem } = pen.theme,
-    laneHeight = rem * LANE_HEIGHT,
-    lanesTop = pen.height - laneHeight * (Math.max(-1, ...lanes) + 1),
-    bottom = lanesTop - rem * 1.5,
-    titleHeight = rem * 1.5;
+  const { rem } = pen.theme;
+  const laneHeight = rem * LANE_HEIGHT;
+  const lanesTop = pen.height - laneHeight * (Math.max(-1, ...lanes) + 1);
+  const bottom = lanesTop - rem * 1.5;
+  const titleHeight = rem * 1.5;
   const x = time_s => left + ((right - left) * time_s) / animation.duration_s;
   animation.events.forEach((event, index) => {
-    const from = x(event.from_s),
-      width = Math.max(4, x(endOf(event, animation.duration_s)) - from);
+    const from = x(event.from_s);
+    const width = Math.max(4, x(endOf(event, animation.duration_s)) - from);
     pen.bar('faint', from, 0, width, bottom);
     if (index < lanes.length) pen.bar('soft', from, lanesTop + laneHeight * lanes[index], width - 1, 3);
   });
-  const charts = timelineCharts(animation),
-    unit = (bottom - charts.length * titleHeight) / sumOf(charts.map(chart => chart.share));
+  const charts = timelineCharts(animation);
+  const unit = (bottom - charts.length * titleHeight) / sumOf(charts.map(chart => chart.share));
   let baseline = 0;
   for (const chart of charts) {
     pen.write(chart.title, left + 2, baseline + rem * 1.12, {
@@ -71,8 +71,8 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
       fit: right - left,
     });
     baseline += titleHeight + chart.share * unit;
-    const [zero, height] = [baseline, chart.share * unit],
-      y = value => zero - height * chart.position(value);
+    const [zero, height] = [baseline, chart.share * unit];
+    const y = value => zero - height * chart.position(value);
     drawScale(pen, chart, y, left, right);
     animation.sides.forEach((_, index) => drawSeries(pen, animation, index, chart, t, x, y));
   }
@@ -84,8 +84,8 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
 
 /** Draws the highest and the lowest mark of a scale, and those between them that fit. */
 function drawScale(pen, { marks, format }, y, left, right) {
-  const { rem } = pen.theme,
-    lowest = marks.at(-1);
+  const { rem } = pen.theme;
+  const lowest = marks.at(-1);
   let previous = -Infinity;
   for (const mark of marks) {
     const gap = Math.min(y(mark) - previous, mark === marks[0] ? Infinity : y(lowest) - y(mark));
@@ -101,9 +101,9 @@ function drawScale(pen, { marks, format }, y, left, right) {
  * color is not needed.
  */
 function drawSeries(pen, animation, index, { column, isFilled }, t, x, y) {
-  const { hue, [column]: values } = animation.sides[index],
-    current = animation.frame(t),
-    xOf = i => x((i + 1) * animation.step_s);
+  const { hue, [column]: values } = animation.sides[index];
+  const current = animation.frame(t);
+  const xOf = i => x((i + 1) * animation.step_s);
   for (const [from, to, alpha] of [
     [current, animation.framesLoaded - 1, 0.3],
     [0, current, 1],
