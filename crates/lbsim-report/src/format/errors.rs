@@ -77,8 +77,9 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
         ..
     } = error;
     let path = path.to_string_lossy();
-    let mut group =
-        Group::with_title(Level::ERROR.primary_title(wrap_beside("error: ", &error.to_string())));
+
+    let title = wrap_beside("error: ", &error.to_string());
+    let mut group = Group::with_title(Level::ERROR.primary_title(title));
     if let Some(span) = span
         && !matches!(error.origin, Origin::Option(_))
     {
@@ -91,6 +92,7 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
             group = group.element(Level::NOTE.message(format!("it is {value_text}")));
         }
     }
+
     if let Some(allowed) = allowed {
         group = group
             .element(Level::NOTE.message(wrap_beside(NOTE_PREFIX, &format!("allowed: {allowed}"))));

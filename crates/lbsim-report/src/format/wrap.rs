@@ -41,29 +41,30 @@ pub fn break_line(line: &str, width: usize) -> Vec<String> {
     if style::width(line) <= width {
         return vec![line.to_owned()];
     }
+
     let is_command = !indent.is_empty()
         && match text.split_once(' ') {
             Some(("lbsim", _)) => text.contains(" --"),
             Some(("grep" | "zgrep", _)) => true,
             _ => false,
         };
-    let (continuation, mut is_quoted) = (if is_command { " \\" } else { "" }, false);
+    let continuation = if is_command { " \\" } else { "" };
     let width = width.saturating_sub(continuation.len());
-    let words: Vec<&str> = if is_command {
-        text.split(|character| {
-            is_quoted ^= character == '\'';
-            character == ' ' && !is_quoted
-        })
-        .collect()
+
+    let mut words: Vec<&str> = Vec::new();
+    if is_command {
+        words.extend(split_command(text));
     } else {
-        let split_if_too_wide = |word| {
+        for word in unbreakable_words(text) {
             let is_too_wide = indent.len() + style::width(word) > width;
-            str::split(word, move |character| is_too_wide && character == ' ')
-        };
-        unbreakable_words(text)
-            .flat_map(split_if_too_wide)
-            .collect()
-    };
+            if is_too_wide {
+                words.extend(word.split(' '));
+            } else {
+                words.push(word);
+            }
+        }
+    }
+
     let mut lines: Vec<String> = Vec::new();
     for word in words {
         match lines.last_mut() {
@@ -73,15 +74,26 @@ pub fn break_line(line: &str, width: usize) -> Vec<String> {
             _ => lines.push(format!("{indent}{word}")),
         }
     }
+
     for line in lines.iter_mut().rev().skip(1) {
         line.push_str(continuation);
     }
     lines
 }
 
+/// Splits a shell command at the spaces that are outside single quotes.
+fn split_command(command: &str) -> impl Iterator<Item = &str> {
+    let mut is_quoted = false;
+    command.split(move |character: char| {
+        is_quoted ^= character == '\'';
+        character == ' ' && !is_quoted
+    })
+}
+
 /// Splits `text` at the spaces at which a line may be broken.
 fn unbreakable_words(text: &str) -> impl Iterator<Item = &str> {
-    let (mut is_code, mut previous) = (false, ' ');
+    let mut is_code = false;
+    let mut previous = ' ';
     text.split(move |character: char| {
         is_code ^= character == '`';
         let is_attached = previous.is_ascii_digit() || previous == '±';

@@ -56,25 +56,30 @@ pub fn inline_assets(document: &str, assets: &[Asset]) -> String {
 ///
 /// The policy has no `frame-ancestors` directive, because that is not valid in a `<meta>` element.
 pub fn content_security_policy(document: &str) -> String {
-    let hashes = |element: &str| -> String {
-        let (start, end) = (format!("<{element}>"), format!("</{element}>"));
-        let blocks = document
-            .split(&start)
-            .skip(1)
-            .filter_map(|rest| rest.split_once(&end));
-        let hash = |(block, _): (&str, &str)| {
-            // A browser converts line endings to LF before it hashes a block.
-            let block = block.replace("\r\n", "\n").replace('\r', "\n");
-            format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(block)))
-        };
-        blocks.map(hash).collect()
-    };
     format!(
         "default-src 'none'; connect-src 'self'; img-src data:; style-src{}; script-src{}; \
          base-uri 'none'; form-action 'none'",
-        hashes("style"),
-        hashes("script")
+        hash_blocks(document, "style"),
+        hash_blocks(document, "script")
     )
+}
+
+/// Returns a hash source for the content of each `element` in `document`, each after a space.
+fn hash_blocks(document: &str, element: &str) -> String {
+    let start = format!("<{element}>");
+    let end = format!("</{element}>");
+
+    let mut sources = Vec::new();
+    for rest in document.split(&start).skip(1) {
+        let Some((block, _)) = rest.split_once(&end) else {
+            continue;
+        };
+        // A browser converts line endings to LF before it hashes a block.
+        let block = block.replace("\r\n", "\n").replace('\r', "\n");
+        let hash = STANDARD.encode(Sha256::digest(block));
+        sources.push(format!(" 'sha256-{hash}'"));
+    }
+    sources.concat()
 }
 
 #[cfg(test)]

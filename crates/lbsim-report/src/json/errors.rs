@@ -81,44 +81,52 @@ pub fn single(error: &UserError) -> Value {
 /// Returns `{"errors": [...]}` for the errors in a `sweep` file and its `base` scenario. If there
 /// is no sweep file, pass the scenario file as both `base` and `sweep`.
 pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
-    let errors = clarify(errors);
-    let errors = errors.iter().map(|error| {
-        let (file, text) = source_of(base, sweep, error);
-        let is_in_file = !error.origin.is_option();
-        let span = error
-            .span
-            .as_ref()
-            .filter(|_| is_in_file)
-            .map(|span| visible_span(text, span));
-        let start = span
-            .as_ref()
-            .map(|span| Position::from_offset(text, span.start));
-        let end = span.map(|span| Position::from_offset(text, span.end));
-        let mut json = ErrorJson {
-            file: Some(file.to_string_lossy().into_owned()),
-            line: start.map(|start| start.line),
-            column: start.map(|start| start.column),
-            end_line: end.map(|end| end.line),
-            end_column: end.map(|end| end.column),
-            text: error.to_string(),
-            message: error.message(),
-            notes: Vec::new(),
-            allowed: error.allowed.as_deref(),
-            fix: error.fix.clone(),
-            quick_fixes: &error.quick_fixes,
-        };
-        if let Some(cause) = &error.cause {
-            (json.notes, json.fix) = (cause.notes().collect(), cause.fix());
-            // The real error is in a file that the scenario refers to, such as a trace. Point to
-            // that file only if the error has a line number. Otherwise, the path in the scenario
-            // may be what is wrong.
-            if cause.line().is_some() {
-                (json.file, json.line) = (cause.file().map(str::to_owned), cause.line());
-            }
+    let clarified = clarify(errors);
+    let errors = clarified
+        .iter()
+        .map(|error| convert_error(base, sweep, error))
+        .collect();
+    super::versioned(&ErrorsJson { errors })
+}
+
+/// Converts `error` to its JSON form, with its position in `base` or `sweep`.
+fn convert_error<'e>(base: Source, sweep: Source, error: &'e ConfigError) -> ErrorJson<'e> {
+    let (file, text) = source_of(base, sweep, error);
+    let is_in_file = !error.origin.is_option();
+    let span = error
+        .span
+        .as_ref()
+        .filter(|_| is_in_file)
+        .map(|span| visible_span(text, span));
+    let start = span
+        .as_ref()
+        .map(|span| Position::from_offset(text, span.start));
+    let end = span.map(|span| Position::from_offset(text, span.end));
+
+    let mut json = ErrorJson {
+        file: Some(file.to_string_lossy().into_owned()),
+        line: start.map(|start| start.line),
+        column: start.map(|start| start.column),
+        end_line: end.map(|end| end.line),
+        end_column: end.map(|end| end.column),
+        text: error.to_string(),
+        message: error.message(),
+        notes: Vec::new(),
+        allowed: error.allowed.as_deref(),
+        fix: error.fix.clone(),
+        quick_fixes: &error.quick_fixes,
+    };
+
+    if let Some(cause) = &error.cause {
+        json.notes = cause.notes().collect();
+        json.fix = cause.fix();
+        // The real error is in a file that the scenario refers to, such as a trace. Point to
+        // that file only if the error has a line number. Otherwise, the path in the scenario
+        // may be what is wrong.
+        if cause.line().is_some() {
+            json.file = cause.file().map(str::to_owned);
+            json.line = cause.line();
         }
-        json
-    });
-    super::versioned(&ErrorsJson {
-        errors: errors.collect(),
-    })
+    }
+    json
 }

@@ -85,16 +85,20 @@ impl<'a> ExplanationJson<'a> {
                     .collect(),
             }
         };
+
         let trials = explanation.trials.iter().map(|trial| TrialJson {
             experiment: to_json(&trial.experiment),
             effect: trial.effect,
             score: ScoreJson::new(&trial.score),
         });
-        let untried = explanation.untried.iter();
-        let untried = untried.map(|(experiment, reason)| UntriedJson {
-            experiment: to_json(experiment),
-            reason,
-        });
+        let untried = explanation
+            .untried
+            .iter()
+            .map(|(experiment, reason)| UntriedJson {
+                experiment: to_json(experiment),
+                reason,
+            });
+
         Self {
             point: explanation.point,
             policy: &explanation.policy,

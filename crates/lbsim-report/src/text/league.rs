@@ -29,6 +29,7 @@ pub fn screen(
         .iter()
         .filter_map(|standing| Some((standing, find_candidate(entry, standing)?)))
         .collect();
+
     let mut parts = vec![setup(league, entry, replications).to_string()];
     if let Some((standing, _)) = candidates.first() {
         parts.push(wrap(&format!(
@@ -40,16 +41,20 @@ pub fn screen(
     }
     parts.push(table(&standings, entry).to_string());
     parts.push(style::dim(legend().to_string().trim_end()) + "\n");
+
     let shown = if is_verbose { candidates.len() } else { 1 };
     for (_, candidate) in candidates.iter().take(shown) {
         parts.extend(worst_fleets(league, entry, candidate));
     }
-    let next = [
-        (shown < candidates.len()).then_some("--verbose for the worst fleets of each policy"),
-        (league.seed_set() != SeedSet::Reporting)
-            .then_some("`lbsim sweep fleets-report` for a result to publish, after tuning"),
-    ];
-    parts.push(footer.rows("Next", next.into_iter().flatten()).to_string());
+
+    let mut next_steps = Vec::new();
+    if shown < candidates.len() {
+        next_steps.push("--verbose for the worst fleets of each policy");
+    }
+    if league.seed_set() != SeedSet::Reporting {
+        next_steps.push("`lbsim sweep fleets-report` for a result to publish, after tuning");
+    }
+    parts.push(footer.rows("Next", next_steps).to_string());
     parts.join("\n")
 }
 
@@ -98,6 +103,7 @@ fn table(standings: &[Standing<'_>], entry: &LeagueEntry) -> Table {
             format!("{:.1}", standing.messages_per_request),
         ]
     });
+
     let header = [
         "  POLICY",
         "WITHIN 10%",
@@ -151,7 +157,8 @@ fn describe_loss(loss: &Loss<'_>) -> [String; 5] {
         Measure::P99 => ("p99", scores.map(|score| format_p99(score.p99_ms))),
         Measure::ErrorRate => ("errors", scores.map(|score| percentage(score.error_rate))),
     };
-    let (fleet, policy) = (name_of(loss.seed), loss.best.policy.clone());
+    let fleet = name_of(loss.seed);
+    let policy = loss.best.policy.clone();
     [fleet, measure.to_owned(), value, best, policy]
 }
 
