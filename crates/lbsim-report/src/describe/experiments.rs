@@ -165,10 +165,15 @@ pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
             format!("No single change clearly removes {gain} of them without more errors."),
         );
     }
-    facts.push(
-        "Slow",
-        format!("over {}", number::millis(explanation.slow_ms)),
-    );
+
+    let threshold = number::millis(explanation.slow_ms);
+    let definition = match layout {
+        Layout::Brief | Layout::Verbose => format!("over {threshold}"),
+        Layout::Page | Layout::Folded => {
+            format!("A request counts as slow if it takes longer than {threshold}.")
+        }
+    };
+    facts.push("Slow", definition);
 
     for (label, effect) in [(NO_CLEAR_GAIN, Effect::NoClearGain), (WORSE, Effect::Worse)] {
         let omitted = trials

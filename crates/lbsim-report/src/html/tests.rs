@@ -112,7 +112,7 @@ fn the_headers_name_the_first_row_and_explain_the_view_age() {
     results.extra_metrics = vec![MetricId::ViewAgeMsP50.metric()];
     let page = render_main(&Report::new(&results));
     for part in [
-        "difference <small>from v<",
+        "difference <small>in view age</small> <small>from v<",
         "view age <small>age of",
         ">mean latency<",
     ] {
@@ -182,6 +182,17 @@ fn the_queues_get_a_check_only_if_the_service_has_recovered() {
         let page = render_downtimes([30; 3], recovered_runs);
         assert_shows(&page, &format!("{sign}</i>no growing queues"));
     }
+}
+
+#[test]
+fn an_incident_puts_the_verdict_at_the_top_even_if_no_column_shows_the_downtime() {
+    let mut report = Report::new(&results(vec![point("", &[])]));
+    report.metrics.shown = vec![MetricId::LatencyMsP99.metric()];
+    report.rows[0].slo.verdict = SloVerdict::Met;
+    assert!(!render_main(&report).contains("class=\"verdict\""));
+
+    report.rows[0].set_downtime(Downtime::new([SECOND].into(), 1).expect("a run"));
+    assert_shows(&render_main(&report), "Default SLO met</p>");
 }
 
 #[test]
