@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::sandbox::{ROOT, Sandbox, assert_contains, command_for, run};
+use crate::repository::ROOT;
+use crate::sandbox::{Sandbox, assert_contains, command_for, run};
 
 const EXAMPLE: &str = include_str!("../../examples/my_policy.rs");
 const API_EXAMPLE: &str = include_str!("../../examples/policy_api.rs");

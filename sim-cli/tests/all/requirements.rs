@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 
 use rayon::prelude::*;
 
-use crate::sandbox::{ROOT, Sandbox, repository_paths};
+use crate::repository::{ROOT, repository_paths};
+use crate::sandbox::Sandbox;
 
 static PAGE: LazyLock<String> = LazyLock::new(|| read("/docs/explanation/requirements.md"));
 

@@ -7,7 +7,8 @@ use lbsim_runner::files::{self, SCENARIOS};
 use lbsim_runner::study::Study;
 use sim_core::config::PolicyConfig;
 
-use crate::sandbox::{ROOT, Sandbox, lbsim, toml_files};
+use crate::repository::ROOT;
+use crate::sandbox::{Sandbox, lbsim, toml_files};
 
 const SHORT: &str = "--replications 1 --set duration=300ms --set warmup=50ms";
 

@@ -5,7 +5,8 @@ use lbsim_runner::files::{self, SCENARIOS};
 use lbsim_runner::study::Study;
 use serde_json::Value;
 
-use crate::sandbox::{ROOT, lbsim};
+use crate::repository::ROOT;
+use crate::sandbox::lbsim;
 
 /// Returns the output of `lbsim list schema`.
 pub fn text() -> String {

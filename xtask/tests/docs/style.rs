@@ -1,4 +1,4 @@
-//! Keeps the words in `tests/style.toml` out of the repository's code, messages and documentation.
+//! Keeps the words in `style.toml` out of the repository's code, messages and documentation.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use regex::bytes::Regex;
 use serde::Deserialize;
 
-use crate::sandbox::{ROOT, repository_paths};
+use crate::repository::{ROOT, repository_paths};
 
 /// A line that contains this text is not checked.
 const ALLOW: &str = "lint:allow";
@@ -30,7 +30,7 @@ struct Checker {
 
 impl Checker {
     fn new() -> Self {
-        let list: WordList = toml::from_str(include_str!("../style.toml")).expect("a word list");
+        let list: WordList = toml::from_str(include_str!("style.toml")).expect("a word list");
         let groups: Vec<String> = list
             .words
             .iter()

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::sandbox::{GENERATED, ROOT, repository_paths};
+use crate::repository::{GENERATED, ROOT, repository_paths};
 
 /// A word with one of these extensions is a file name.
 const EXTENSIONS: [&str; 19] = [

@@ -1,0 +1,5 @@
+//! Checks the links, file names and wording of the documentation, without building the simulator.
+
+mod paths;
+mod repository;
+mod style;
