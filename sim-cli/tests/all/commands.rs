@@ -1,3 +1,3 @@
 //! Compares the output of the cases in `tests/commands.toml` with snapshots.
 
-crate::command_cases::groups!(check, help, list, new, run, sweep, ui);
+crate::support::command_cases::groups!(check, help, list, new, run, sweep, ui);

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 
 use serde_json::{Value, json};
 
-use crate::sandbox::{Sandbox, files};
+use crate::support::sandbox::{Sandbox, files};
 
 const FLEET: &str = "--servers 2 --rate 20/s --duration 2s --policy random --replications 1";
 

@@ -1,6 +1,6 @@
 //! Tests the way from a question to a table and a figure: options as axes, and saved results.
 
-use crate::sandbox::{SMALL, SWEEP, Sandbox, assert_contains, run};
+use crate::support::sandbox::{SMALL, SWEEP, Sandbox, assert_contains, run};
 
 const FLEET: &str = "--servers 6 --concurrency 2 --service-time 20ms --rate 450";
 const SHORT: &str = "--duration 3s --warmup 300ms --replications 2";

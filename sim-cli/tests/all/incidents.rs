@@ -1,6 +1,6 @@
 //! Reproduces incidents that users have reported from production.
 
-use crate::sandbox::Sandbox;
+use crate::support::sandbox::Sandbox;
 
 /// A long network delay lets the simulation take larger steps, which makes the tests faster.
 const QUICK: &str = "--set network.node_server.constant.mean=50ms";

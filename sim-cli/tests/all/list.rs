@@ -3,8 +3,8 @@
 use lbsim_report::format::MAX_WIDTH;
 use serde_json::Value;
 
-use crate::repository::ROOT;
-use crate::sandbox::lbsim;
+use crate::support::repository::ROOT;
+use crate::support::sandbox::lbsim;
 
 fn json(arguments: &str) -> Value {
     let (_, stdout, stderr) = lbsim(ROOT, &format!("list {arguments} --json"));

@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::process::{Command, Stdio};
 
-use crate::sandbox::{Sandbox, assert_contains, run};
+use crate::support::sandbox::{Sandbox, assert_contains, run};
 
 const FLEET: &str = "name = \"odd\"\nduration = \"2s\"\nwarmup = \"0s\"\n[[servers]]\ncount = 4\n\
     concurrency = 2\nservice_time.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";

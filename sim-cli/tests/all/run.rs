@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use serde_json::Value;
 
-use crate::sandbox::{Row, SMALL, Sandbox, files, number};
+use crate::support::sandbox::{Row, SMALL, Sandbox, files, number};
 
 /// Returns the contents of every file under `folder`, keyed by path.
 fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {

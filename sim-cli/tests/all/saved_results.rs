@@ -4,7 +4,7 @@ use std::fs;
 
 use lbsim_runner::sweep::identity::ENGINE;
 
-use crate::sandbox::{SWEEP, Sandbox, files};
+use crate::support::sandbox::{SWEEP, Sandbox, files};
 
 /// A trace of four requests, in order of arrival.
 const TRACE: &str = "time,status,latency_ms\n1800000000.0,200,5\n1800000000.1,200,5\n\

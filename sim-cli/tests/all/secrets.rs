@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::sandbox::{SMALL, Sandbox, files};
+use crate::support::sandbox::{SMALL, Sandbox, files};
 
 /// Every planted secret contains one of these.
 const CANARIES: [&str; 2] = ["CANARY", "31415926"];

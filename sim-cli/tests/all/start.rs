@@ -7,8 +7,8 @@ use lbsim_runner::files::{self, SCENARIOS};
 use lbsim_runner::study::Study;
 use sim_core::config::PolicyConfig;
 
-use crate::repository::ROOT;
-use crate::sandbox::{Sandbox, lbsim, toml_files};
+use crate::support::repository::ROOT;
+use crate::support::sandbox::{Sandbox, lbsim, toml_files};
 
 const SHORT: &str = "--replications 1 --set duration=300ms --set warmup=50ms";
 
@@ -178,13 +178,13 @@ fn new_changes_no_file_on_a_full_disk() {
         let script = "trap '' XFSZ; ulimit -f 0; exec \"$0\" new \"$1\" --force";
         let mut limited = std::process::Command::new("sh");
         limited.args(["-c", script, env!("CARGO_BIN_EXE_lbsim"), file]);
-        let (code, _, stderr) = crate::sandbox::run(limited.current_dir(sandbox.path("")));
+        let (code, _, stderr) = crate::support::sandbox::run(limited.current_dir(sandbox.path("")));
         assert_eq!(code, 75, "{stderr}");
         assert!(!stderr.contains(".lbsim-"), "{stderr}");
     }
 
     assert_eq!(sandbox.read("old.toml"), "mine");
-    assert_eq!(crate::sandbox::files(&sandbox.path("")).len(), 1);
+    assert_eq!(crate::support::sandbox::files(&sandbox.path("")).len(), 1);
 }
 
 #[cfg(unix)]

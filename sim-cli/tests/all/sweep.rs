@@ -1,7 +1,7 @@
 //! End-to-end tests of sweeps. Their output is byte-identical for any number of threads and shards,
 //! run in any order.
 
-use crate::sandbox::{SWEEP, Sandbox, files};
+use crate::support::sandbox::{SWEEP, Sandbox, files};
 
 /// Compares a single-threaded sweep with parallel and sharded ones, in shared and separate
 /// directories.

@@ -11,8 +11,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::chromium::{Browser, DRAWN, PHONE, Process};
-use crate::sandbox::Sandbox;
+use crate::support::chromium::{Browser, DRAWN, PHONE, Process};
+use crate::support::sandbox::Sandbox;
 
 const LBSIM: &str = env!("CARGO_BIN_EXE_lbsim");
 const SCENARIO: &str = r#"
@@ -395,7 +395,7 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     let screen = String::from_utf8(run.stdout).expect("text");
     let cells: Vec<&str> = shown.as_str().expect("text").split('|').collect();
     assert!(cells.len() >= 6, "{cells:?}");
-    crate::sandbox::assert_contains(&screen, &cells);
+    crate::support::sandbox::assert_contains(&screen, &cells);
 
     // Sliders show each proxy's own values. A slider that affects no side is disabled.
     // The drain ends before HAProxy's timeout, so that the hanging requests stay unfinished.

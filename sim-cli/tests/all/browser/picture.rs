@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{has, open_paused};
-use crate::chromium::DRAWN;
+use crate::support::chromium::DRAWN;
 
 /// JavaScript that defines `record(method, t)`. It draws the moment `t`, and returns for each side
 /// the arguments of all calls to that method of `Pen`.

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::layout::open_report;
 use super::{open_paused, wait_for_sentence};
-use crate::chromium::{Browser, DRAWN};
+use crate::support::chromium::{Browser, DRAWN};
 
 /// A moment at which gossip has told only some of the load balancers of the crash.
 const MOMENT_S: f64 = 2.5;

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::repository::ROOT;
-use crate::sandbox::{Sandbox, assert_contains, command_for, run};
+use crate::support::repository::ROOT;
+use crate::support::sandbox::{Sandbox, assert_contains, command_for, run};
 
-const EXAMPLE: &str = include_str!("../../examples/my_policy.rs");
-const API_EXAMPLE: &str = include_str!("../../examples/policy_api.rs");
+const EXAMPLE: &str = include_str!("../../../examples/my_policy.rs");
+const API_EXAMPLE: &str = include_str!("../../../examples/policy_api.rs");
 
 /// Returns the path of an example's binary, which `cargo test` builds along with the tests.
 pub fn example(name: &str) -> PathBuf {

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use rayon::prelude::*;
 
-use crate::documented_commands::{Excerpts, follow, pages};
-use crate::repository::ROOT;
-use crate::sandbox::{Sandbox, collapse_whitespace, sample};
-use crate::scope::{is_campaign, is_update};
+use crate::support::documented_commands::{Excerpts, follow, pages};
+use crate::support::repository::ROOT;
+use crate::support::sandbox::{Sandbox, collapse_whitespace, sample};
+use crate::support::scope::{is_campaign, is_update};
 
 /// Overrides that make a simulation take milliseconds.
 const SHORTEN: &str = "--set duration=300ms --set warmup=50ms";
@@ -106,7 +106,7 @@ fn the_options_of_each_question_in_the_readme_take_effect() {
 
 #[test]
 fn the_readme_shows_the_command_that_records_its_figure() {
-    let steps = include_str!("../../../xtask/steps.toml");
+    let steps = include_str!("../../../../xtask/steps.toml");
     let (before, _) = steps
         .split_once(" --out target/fleet-size")
         .expect("a step");

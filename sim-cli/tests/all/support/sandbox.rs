@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::repository::{ROOT, is_hidden};
-use crate::scope::is_sampled;
+use crate::support::repository::{ROOT, is_hidden};
+use crate::support::scope::is_sampled;
 
-const BASE: &str = include_str!("../base.toml");
+const BASE: &str = include_str!("../../base.toml");
 
 /// A small sweep over `base.toml`, with 6 points and 18 runs.
-pub const SWEEP: &str = include_str!("../sweep.toml");
+pub const SWEEP: &str = include_str!("../../sweep.toml");
 
 /// A scenario with two policies, for `small.toml`.
-pub const SMALL: &str = include_str!("../small.toml");
+pub const SMALL: &str = include_str!("../../small.toml");
 
 /// The exit code, stdout and stderr of a command that succeeds and prints nothing.
 pub const SILENT: (i32, String, String) = (0, String::new(), String::new());

@@ -8,9 +8,9 @@ use std::fs;
 use lbsim_cli::list::Key;
 use sim_core::settings::prelude::Shape;
 
-use crate::markdown::{code, code_block, heading, link_to_heading, table};
-use crate::repository::ROOT;
-use crate::scope::is_update;
+use crate::support::markdown::{code, code_block, heading, link_to_heading, table};
+use crate::support::repository::ROOT;
+use crate::support::scope::is_update;
 
 const MARKER: &str =
     "<!-- `cargo xtask bless` generates the rest of this page. Do not edit it. -->\n";

@@ -3,7 +3,7 @@
 mod pages;
 mod schema;
 
-use crate::reference_page::{assert_file, assert_page};
+use crate::support::reference_page::{assert_file, assert_page};
 
 /// Declares one test per page. Each name is a file in `docs/reference` and a function in [`pages`].
 macro_rules! pages {

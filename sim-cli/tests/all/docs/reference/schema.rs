@@ -5,8 +5,8 @@ use lbsim_runner::files::{self, SCENARIOS};
 use lbsim_runner::study::Study;
 use serde_json::Value;
 
-use crate::repository::ROOT;
-use crate::sandbox::lbsim;
+use crate::support::repository::ROOT;
+use crate::support::sandbox::lbsim;
 
 /// Returns the output of `lbsim list schema`.
 pub fn text() -> String {

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::repository::{ROOT, repository_paths};
-use crate::sandbox::{Sandbox, lbsim};
+use crate::support::repository::{ROOT, repository_paths};
+use crate::support::sandbox::{Sandbox, lbsim};
 
 /// Returns a fast command that exercises as much of the arguments as possible, or `None` if only their
 /// syntax can be checked.

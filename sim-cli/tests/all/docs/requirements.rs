@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 
 use rayon::prelude::*;
 
-use crate::repository::{ROOT, repository_paths};
-use crate::sandbox::Sandbox;
+use crate::support::repository::{ROOT, repository_paths};
+use crate::support::sandbox::Sandbox;
 
 static PAGE: LazyLock<String> = LazyLock::new(|| read("/docs/explanation/requirements.md"));
 

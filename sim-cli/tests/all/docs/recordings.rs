@@ -15,9 +15,9 @@ use lbsim_runner::sweep::plan::Plan;
 use rayon::prelude::*;
 use serde::Deserialize;
 
-use crate::repository::ROOT;
-use crate::sandbox::{Row, Sandbox, collapse_whitespace, number};
-use crate::scope::is_sampled;
+use crate::support::repository::ROOT;
+use crate::support::sandbox::{Row, Sandbox, collapse_whitespace, number};
+use crate::support::scope::is_sampled;
 
 /// An entry of `data/results/recordings.toml`. The fields are documented there.
 #[derive(Deserialize)]

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use regex::Regex;
 use serde::Deserialize;
 
-use crate::sandbox::{SMALL, SWEEP, Sandbox};
+use crate::support::sandbox::{SMALL, SWEEP, Sandbox};
 
 /// The widest line that lbsim may print, in columns.
 const MAX_WIDTH: usize = 100;
@@ -118,7 +118,7 @@ macro_rules! groups {
             #[test]
             $(#[$attribute])*
             fn $name() {
-                let (transcript, problems) = $crate::command_cases::record(stringify!($name));
+                let (transcript, problems) = $crate::support::command_cases::record(stringify!($name));
                 insta::assert_snapshot!(stringify!($name), transcript);
                 assert!(problems.is_empty(), "{}", problems.join("\n"));
             }
@@ -126,7 +126,7 @@ macro_rules! groups {
 
         #[test]
         fn every_case_belongs_to_a_test() {
-            $crate::command_cases::assert_grouped(&[$(stringify!($name)),*]);
+            $crate::support::command_cases::assert_grouped(&[$(stringify!($name)),*]);
         }
     };
 }

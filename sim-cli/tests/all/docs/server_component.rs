@@ -23,7 +23,7 @@ fn mark_backlogged(mut commands: Commands, clock: Res<Clock>, fleet: Fleet) {
 
 #[test]
 fn the_guide_marks_a_slow_server_until_its_queue_is_empty() {
-    let guide = include_str!("../../../docs/guides/custom-system.md");
+    let guide = include_str!("../../../../docs/guides/custom-system.md");
     let (_, example) = guide.split_once("```rust\n/// Marks").expect("an example");
     let (example, _) = example.split_once("```").expect("a closed block");
     assert!(include_str!("server_component.rs").contains(example));

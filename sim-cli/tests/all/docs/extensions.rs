@@ -1,15 +1,15 @@
 //! Tests of the examples that add extensions, and of the guide based on them.
 
-use crate::my_policy::example;
-use crate::sandbox::{Sandbox, assert_contains, command_for, number, run};
+use crate::docs::my_policy::example;
+use crate::support::sandbox::{Sandbox, assert_contains, command_for, number, run};
 
-const GUIDE: &str = include_str!("../../../docs/guides/custom-system.md");
-const SPIKE: &str = include_str!("../../examples/spike.toml");
+const GUIDE: &str = include_str!("../../../../docs/guides/custom-system.md");
+const SPIKE: &str = include_str!("../../../examples/spike.toml");
 /// A spike with a tenth of the requests.
 const SMALL: &str = "spike.toml --rate 120/s --service-time 200ms --replications 2";
 
 fn create_sandbox() -> Sandbox {
-    let batches = include_str!("../../examples/batches.toml");
+    let batches = include_str!("../../../examples/batches.toml");
     Sandbox::with_files(&[("spike.toml", SPIKE), ("batches.toml", batches)])
 }
 
@@ -209,7 +209,7 @@ fn the_gaps_of_batched_allocations_are_those_of_los_and_sauerwald() {
         (50, 0.2, 32.4),
         (50, 1.0, 64.9),
     ];
-    for (batch, beta, published) in crate::sandbox::sample(cells, cells.len()) {
+    for (batch, beta, published) in crate::support::sandbox::sample(cells, cells.len()) {
         let sandbox = create_sandbox();
         let arguments = format!(
             "run batches.toml --rate {batch}00/s --set policy.one_plus_beta.beta={beta} --replications 2 --json"
@@ -228,7 +228,7 @@ fn the_gaps_of_batched_allocations_are_those_of_los_and_sauerwald() {
 
 #[test]
 fn the_guide_shows_the_example_and_its_commands_work() {
-    let source = include_str!("../../examples/autoscaler.rs");
+    let source = include_str!("../../../examples/autoscaler.rs");
     let (_, code) = source.split_once("\n\n").expect("a description");
     assert_contains(GUIDE, &[code, SPIKE]);
     let lines = GUIDE.lines();

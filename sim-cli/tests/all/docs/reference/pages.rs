@@ -15,8 +15,10 @@ use sim_core::metrics::columns::{
 };
 use sim_core::util::format::unique;
 
-use crate::markdown::{code, collapsed, contents, heading, link_to_heading, paragraph, table};
-use crate::reference_page::{command_help, default, key_table};
+use crate::support::markdown::{
+    code, collapsed, contents, heading, link_to_heading, paragraph, table,
+};
+use crate::support::reference_page::{command_help, default, key_table};
 
 /// The parameter that most algorithms have. The introduction of `policies.md` describes it once.
 const CAPACITY_GATE: &str = "capacity_gate";

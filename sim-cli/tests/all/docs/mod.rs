@@ -1,0 +1,9 @@
+//! Tests that the README, the guides, the reference and the examples agree with the program.
+
+mod extensions;
+mod my_policy;
+mod readme;
+mod recordings;
+mod reference;
+mod requirements;
+mod server_component;
