@@ -10,6 +10,7 @@
 )]
 
 mod commands;
+mod error;
 mod input;
 // Public only for the tests that generate `docs/reference`.
 #[doc(hidden)]

@@ -9,13 +9,14 @@ use std::process::ExitCode;
 use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches};
-use lbsim_report::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
+use lbsim_report::exit_codes::{EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
 use lbsim_report::format::{max_width, set_terminal_width};
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
 use sim_core::engine::prelude::CustomExtension;
 
 use crate::commands::{Command, HELP, dispatch};
+use crate::error::CliError;
 use crate::terminal::{print_status, report_error};
 
 /// Parses the command line of this process, runs the command, and returns the exit code.

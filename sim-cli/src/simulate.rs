@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use lbsim_report::error::{CliError, EXIT_TEMPORARY};
+use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_runner::error::StoreError;
 use lbsim_runner::results_dir::{self, Access, Lock};
 use lbsim_runner::runs::Runs;
@@ -10,6 +10,7 @@ use lbsim_runner::simulate::Task;
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::UserError;
 
+use crate::error::CliError;
 use crate::terminal::progress::run_with_progress;
 use crate::terminal::{print_status, signals};
 

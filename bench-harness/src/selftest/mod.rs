@@ -14,7 +14,7 @@ use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::record::{TargetResult, read, write};
 use bench_harness::validate::table::{Case, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
-use lbsim_report::error::test_exit_code;
+use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::json::versioned_line;
 use lbsim_runner::digest::digest;
 use rayon::prelude::*;

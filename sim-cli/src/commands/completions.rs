@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap_complete::{Shell, generate};
 
+use crate::error::CliError;
 use crate::terminal::print;
-use lbsim_report::error::CliError;
 
 #[derive(clap::Args)]
 pub struct CompletionsArgs {

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use clap::ValueEnum;
-use lbsim_report::error::CliError;
 use lbsim_report::json::versioned_line;
 use serde::Serialize;
 use serde_json::json;
@@ -11,6 +10,7 @@ use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 use sim_core::util::format::shell_quote;
 
+use crate::error::CliError;
 use crate::list;
 use crate::list::search::search;
 use crate::list::text::{self, Listed};

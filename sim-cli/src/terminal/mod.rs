@@ -7,8 +7,10 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use lbsim_report::error::{CliError, EXIT_TEMPORARY};
+use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_report::format::fit_lines;
+
+use crate::error::CliError;
 
 /// Returns the width of the terminal in columns. If standard output is not a terminal, returns the
 /// value of the environment variable `COLUMNS`, or `None` if that is not a number.

@@ -3,9 +3,11 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock};
 
-use lbsim_report::error::{CliError, EXIT_INTERRUPTED, EXIT_TEMPORARY};
+use lbsim_report::exit_codes::{EXIT_INTERRUPTED, EXIT_TEMPORARY};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
+
+use crate::error::CliError;
 
 /// The signals that stop a command, each with its exit code.
 const SIGNALS: [(i32, u8); 2] = [(SIGINT, EXIT_INTERRUPTED), (SIGTERM, EXIT_TEMPORARY)];

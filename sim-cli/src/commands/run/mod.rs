@@ -12,7 +12,7 @@ use lbsim_report::analysis::{assertions, verdict};
 use lbsim_report::describe::assertions::describe;
 use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
-use lbsim_report::error::{CliError, EXIT_TEMPORARY, test_exit_code};
+use lbsim_report::exit_codes::{EXIT_TEMPORARY, test_exit_code};
 use lbsim_report::format::join_with_and;
 use lbsim_runner::files;
 use lbsim_runner::journal::Retention;
@@ -24,6 +24,7 @@ use sim_core::config::CustomPolicy;
 use super::pipeline::{CommandResults, SharedArgs, describe_files};
 use super::setup::PlannedSetup;
 use super::sweep::is_results_directory;
+use crate::error::CliError;
 use crate::simulate::open_results;
 use crate::terminal;
 

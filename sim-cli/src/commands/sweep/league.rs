@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use lbsim_fleets::league::League;
-use lbsim_report::error::CliError;
 use lbsim_report::format::facts::Facts;
 use lbsim_report::{json, text};
 use lbsim_runner::sweep::fleets::LeagueEntry;
 use sim_core::UserError;
 
 use crate::commands::pipeline::SharedArgs;
+use crate::error::CliError;
 use crate::terminal;
 
 /// Fails if the user passed `--metric`, `--why` or `--slo`, which do not apply to the ranking that

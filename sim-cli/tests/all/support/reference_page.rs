@@ -61,7 +61,7 @@ pub fn command_help(program: clap::Command) -> String {
     });
     let mut page = heading(2, "Commands") + &table(["Command", "Purpose"], summaries);
     page += &heading(2, "Exit codes");
-    let codes = lbsim_report::error::EXIT_CODES.into_iter();
+    let codes = lbsim_report::exit_codes::EXIT_CODES.into_iter();
     let codes = codes.map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
     page += &table(["Code", "Meaning"], codes);
     for command in commands {

@@ -1,55 +1,17 @@
-//! The error that ends a command, and the exit codes of lbsim.
+//! The error that ends a command.
 
 use std::error::Error;
 use std::fmt::{self, Display};
 use std::io;
-use std::process::ExitCode;
 
+use lbsim_report::exit_codes::{EXIT_BAD_INPUT, EXIT_INTERNAL, EXIT_TEMPORARY};
+use lbsim_report::format::errors::{Source, render_all};
+use lbsim_report::format::{style, wrap, wrap_after};
+use lbsim_report::json;
 use lbsim_runner::error::StoreError;
 use serde_json::Value;
 use sim_core::UserError;
 use sim_core::config::ConfigError;
-
-use crate::format::errors::{Source, render_all};
-use crate::format::{style, wrap, wrap_after};
-use crate::json;
-
-/// Exit code if a test failed, such as an `[expect]` assertion or an SLO that the user has set.
-/// lbsim itself worked correctly.
-pub const EXIT_TEST_FAILED: u8 = 1;
-/// Exit code for invalid input. The same command will fail again.
-pub const EXIT_BAD_INPUT: u8 = 2;
-/// Exit code if lbsim itself failed: a run crashed, or an internal error occurred.
-pub const EXIT_INTERNAL: u8 = 3;
-/// Exit code for a temporary failure (`EX_TEMPFAIL`). The same command may succeed later.
-pub const EXIT_TEMPORARY: u8 = 75;
-/// Exit code after Ctrl-C: by convention, 128 plus the number of SIGINT.
-pub const EXIT_INTERRUPTED: u8 = 130;
-
-/// Every exit code of lbsim, with its description in `--help`.
-pub const EXIT_CODES: [(u8, &str); 6] = [
-    (0, "Success"),
-    (
-        EXIT_TEST_FAILED,
-        "An expectation or a test failed, or `lbsim run` did not meet an SLO that you set",
-    ),
-    (EXIT_BAD_INPUT, "Invalid input"),
-    (
-        EXIT_INTERNAL,
-        "lbsim failed: a run crashed, or an internal error occurred",
-    ),
-    (
-        EXIT_TEMPORARY,
-        "Temporary failure, such as a full disk; the same command may succeed later",
-    ),
-    (EXIT_INTERRUPTED, "Interrupted by Ctrl-C"),
-];
-
-/// Returns the exit code of a command that has finished its tests: 0 if all tests passed, and
-/// otherwise [`EXIT_TEST_FAILED`].
-pub fn test_exit_code(all_passed: bool) -> ExitCode {
-    ExitCode::from(if all_passed { 0 } else { EXIT_TEST_FAILED })
-}
 
 /// An error that ends a command, ready to print.
 #[derive(Debug)]
@@ -81,7 +43,7 @@ impl CliError {
         Self {
             code: EXIT_BAD_INPUT,
             text,
-            json: crate::json::errors::document(base, sweep, errors),
+            json: json::errors::document(base, sweep, errors),
         }
     }
 
