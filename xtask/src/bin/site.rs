@@ -114,7 +114,7 @@ fn build_wasm(root: &Path, site: &Path, is_test: bool) -> Result<()> {
         ("web", "web")
     };
     let target = root.join("target");
-    let wasm = target.join(TARGET).join(folder).join("lbsim-web.wasm");
+    let build_directory = target.join(TARGET).join(folder);
     run(
         root,
         &format!("cargo build --locked --profile {profile} --package lbsim-web --target {TARGET}"),
@@ -125,14 +125,11 @@ fn build_wasm(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     let method = format!("--lzma2=preset={level},pb=0,lc=4");
     // The decompressor supports only the CRC32 check.
     run(
-        root,
-        &format!(
-            "xz {method} --check=crc32 --keep --force {}",
-            wasm.display()
-        ),
+        &build_directory,
+        &format!("xz {method} --check=crc32 --keep --force lbsim-web.wasm"),
     )?;
 
-    let compressed = wasm.with_extension("wasm.xz");
+    let compressed = build_directory.join("lbsim-web.wasm.xz");
     println!(
         "The compressed WebAssembly module has {} bytes.",
         compressed.metadata()?.len()
@@ -153,6 +150,8 @@ fn fetch_decompressor(target: &Path, site: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Runs `command` in `folder`. The command is split at spaces, so it must name files relative to
+/// `folder`: the path of the checkout can contain a space.
 fn run(folder: &Path, command: &str) -> Result<()> {
     let mut words = command.split(' ');
     let mut program = Command::new(words.next().expect("a program"));
