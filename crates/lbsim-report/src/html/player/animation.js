@@ -371,7 +371,7 @@ class AnimationData {
     // Failed requests are sampled like the recorded attempts, but the first one is always drawn.
     const byNode = frame.nodes.map(node => node.failed);
     const marks = count => Math.ceil(count / frame.attemptsPerMessage);
-    frame.failureMarks = [...byNode, failed - sumOf(byNode)].map((count, node) => {
+    frame.failureMarks = [...byNode, frame.failed - sumOf(byNode)].map((count, node) => {
       const before = side.failedByNode[node] ?? 0;
       side.failedByNode[node] = before + count;
       return Math.min(MAX_FAILURE_MARKS, marks(before + count) - marks(before));
