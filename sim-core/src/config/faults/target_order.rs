@@ -22,8 +22,11 @@ struct ServerBlock<'a> {
     capacity: u64,
 }
 
-/// Returns the IDs of the initial servers, with the largest servers first: by priority, then by
-/// weight, and then by capacity. Among equal servers, the zone with the least capacity comes first.
+/// Returns the IDs of the initial servers, ordered by priority, and then with the largest servers
+/// first. Among equal servers, the zone with the least capacity comes first.
+///
+/// The size of a server is its capacity times its weight. The capacity alone would select a large
+/// canary that gets little traffic, and the weight alone a small server with a slightly higher weight.
 pub(super) fn order_servers(scenario: &Scenario) -> Vec<Range<u32>> {
     let mut blocks = split_into_blocks(scenario);
 
@@ -33,10 +36,10 @@ pub(super) fn order_servers(scenario: &Scenario) -> Vec<Range<u32>> {
         *zone_capacities.entry(block.zone).or_default() += capacity;
     }
 
+    let size = |block: &ServerBlock<'_>| block.capacity as f64 * block.group.weight;
     blocks.sort_by(|a, b| {
         (a.group.priority.cmp(&b.group.priority))
-            .then(b.group.weight.total_cmp(&a.group.weight))
-            .then(b.capacity.cmp(&a.capacity))
+            .then(size(b).total_cmp(&size(a)))
             .then(zone_capacities[&a.zone].cmp(&zone_capacities[&b.zone]))
     });
     blocks.into_iter().map(|block| block.ids).collect()
@@ -152,7 +155,8 @@ mod tests {
             (["count = 2", "count = 2"], [0, 1, 2, 3]),
             (["count = 3", "speed = 2"], [3, 0, 1, 2]),
             (["cores = 1, cpu_time = '7ms'", "count = 3"], [1, 2, 3, 0]),
-            (["count = 3, speed = 9", "weight = 2"], [3, 0, 1, 2]),
+            (["count = 3, speed = 1.9", "weight = 2"], [3, 0, 1, 2]),
+            (["count = 3, weight = 2", "speed = 2.1"], [3, 0, 1, 2]),
             (["priority = 1, weight = 9", "count = 3"], [1, 2, 3, 0]),
             (["count = 4", "count = 0, weight = 9"], [0, 1, 2, 3]),
         ];
