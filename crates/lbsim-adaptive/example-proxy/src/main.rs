@@ -15,13 +15,17 @@ use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use lbsim_adaptive::tower::Balance;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tower::util::BoxService;
 use tower::{BoxError, Service, ServiceExt, buffer::Buffer, discover::ServiceList};
 
 const USAGE: &str = "expected LISTEN_ADDRESS SERVER_ADDRESS..., each like 127.0.0.1:8080";
 /// How long a server may take to start its response.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// How many requests can wait in the buffer, which lets all connections share one balancer.
+const BUFFER_CAPACITY: usize = 1024;
+/// How long to wait after a connection could not be accepted.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A service that sends every request to the same server.
 pub type Server = BoxService<Request<Incoming>, Response<Incoming>, BoxError>;
@@ -30,48 +34,83 @@ fn main() -> Result<(), BoxError> {
     run(|servers| Balance::new(ServiceList::new(servers)))
 }
 
-/// Runs the proxy with the balancer that `balance` builds from the servers.
+/// Runs the proxy with the balancer that `balance` builds from the servers. Returns only if the
+/// proxy cannot start.
 pub fn run<S, B>(balance: impl FnOnce(Vec<Server>) -> S) -> Result<(), BoxError>
 where
     S: Service<Request<Incoming>, Response = Response<B>, Error = BoxError> + Send + 'static,
     S::Future: Send,
     B: Body<Data = Bytes, Error = hyper::Error> + Send + 'static,
 {
-    let addresses = std::env::args().skip(1).map(|argument| argument.parse());
-    let addresses: Vec<SocketAddr> = addresses.collect::<Result<_, _>>().or(Err(USAGE))?;
-    let [listen, _, ..] = addresses[..] else {
-        return Err(USAGE.into());
-    };
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_all().build()?.block_on(async {
-        let servers = addresses[1..].iter().copied().map(connect).collect();
-        // The buffer lets all connections share one balancer.
-        let service = Buffer::new(balance(servers), 1024);
-        let listener = TcpListener::bind(listen).await?;
+    let arguments = parse_arguments()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+
+    runtime.block_on(async {
+        let servers = arguments.servers.iter().copied().map(connect).collect();
+        let service = Buffer::new(balance(servers), BUFFER_CAPACITY);
+        let listener = TcpListener::bind(arguments.listen).await?;
         eprintln!("listening on {}", listener.local_addr()?);
+
         loop {
-            let socket = match listener.accept().await {
-                Ok((socket, _)) => socket,
-                Err(error) => {
-                    // The usual cause is a lack of file descriptors, which passes.
-                    eprintln!("cannot accept a connection: {error}");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                    continue;
-                }
-            };
-            let _ = socket.set_nodelay(true);
+            let socket = accept(&listener).await;
             let service = service.clone();
             let forward = hyper::service::service_fn(move |request| {
                 // Unlike tower's `Timeout`, this includes the wait for room in the buffer.
                 let response = tokio::time::timeout(TIMEOUT, service.clone().oneshot(request));
                 async { or_bad_gateway(response.await.unwrap_or_else(|late| Err(late.into()))) }
             });
+
             // If the client disconnects, hyper drops the future, which cancels the request.
             tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), forward));
         }
     })
 }
 
+/// The addresses on the command line.
+struct Arguments {
+    listen: SocketAddr,
+    /// Never empty.
+    servers: Vec<SocketAddr>,
+}
+
+fn parse_arguments() -> Result<Arguments, BoxError> {
+    let mut addresses = Vec::new();
+    for argument in std::env::args().skip(1) {
+        let address: SocketAddr = argument.parse().map_err(|_| USAGE)?;
+        addresses.push(address);
+    }
+    if addresses.len() < 2 {
+        return Err(USAGE.into());
+    }
+
+    let listen = addresses.remove(0);
+    Ok(Arguments {
+        listen,
+        servers: addresses,
+    })
+}
+
+/// Waits for the next connection. Retries after an error, because the usual cause is a temporary lack
+/// of file descriptors.
+async fn accept(listener: &TcpListener) -> TcpStream {
+    loop {
+        match listener.accept().await {
+            Ok((socket, _)) => {
+                // The connection also works without this option.
+                let _ = socket.set_nodelay(true);
+                return socket;
+            }
+            Err(error) => {
+                eprintln!("cannot accept a connection: {error}");
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+            }
+        }
+    }
+}
+
+/// Returns a service that forwards requests to `address`. It opens connections as it needs them.
 fn connect(address: SocketAddr) -> Server {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
@@ -90,6 +129,7 @@ fn connect(address: SocketAddr) -> Server {
     }))
 }
 
+/// Passes a response on, or logs the error and responds with an empty 502.
 fn or_bad_gateway<B>(
     result: Result<Response<B>, BoxError>,
 ) -> hyper::http::Result<Response<Either<B, Empty<Bytes>>>> {

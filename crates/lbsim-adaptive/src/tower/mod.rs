@@ -207,6 +207,8 @@ where
     D: Discover<Key: Hash + Ord + Clone + fmt::Debug, Error: Into<BoxError>> + Unpin,
     D::Service: Service<Request, Error: Into<BoxError>>,
 {
+    /// Applies the changes that service discovery has ready. A new service for a known key waits in
+    /// `replacements` until it is ready. If the discovery fails or ends, the known services remain.
     fn apply_changes(&mut self, cx: &mut Context<'_>) {
         let mut errors = 0;
         while let Some(discover) = &mut self.discover

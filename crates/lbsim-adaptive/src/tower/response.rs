@@ -134,6 +134,8 @@ where
 {
     type Output = Result<Response<ResponseBody<B, K, C>>, BoxError>;
 
+    /// Waits for the head of the response. Reports the outcome to the balancer if it is already
+    /// known, and otherwise leaves that to the [`ResponseBody`].
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let result = ready!(this.inner.poll(cx));
@@ -162,7 +164,6 @@ where
         }
         streaming.attempt.update(outcome, Some(&head.headers));
 
-        // If the head has not decided the outcome, the body reports it when it ends.
         let body = ResponseBody {
             inner,
             streaming: outcome.is_none().then_some(streaming),
@@ -190,6 +191,7 @@ impl<B: Body, K: Ord + Clone, C: Classify> Body for ResponseBody<B, K, C> {
     type Data = B::Data;
     type Error = B::Error;
 
+    /// Passes each frame on unchanged, and reports the outcome to the balancer when the body ends.
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -201,6 +203,8 @@ impl<B: Body, K: Ord + Clone, C: Classify> Body for ResponseBody<B, K, C> {
             return polled;
         };
 
+        // The latency ends when the caller last had to wait for a frame, so that a caller who reads
+        // slowly does not make the server look slow.
         let waited_until = &mut streaming.attempt.waited_until;
         let Poll::Ready(frame) = polled else {
             *waited_until = None;
