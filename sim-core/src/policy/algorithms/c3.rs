@@ -124,6 +124,8 @@ impl C3 {
 }
 
 impl Policy for C3 {
+    /// Selects the replica with the lowest score. With the probability `refresh`, also moves the means
+    /// of the other replicas toward those of the winner.
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         self.draw_replicas(candidates, stream);
         let Self {

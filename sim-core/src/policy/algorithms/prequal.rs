@@ -203,6 +203,8 @@ impl Policy for Prequal {
         }
     }
 
+    /// Adds the response to a probe to the pool, which holds at most one response per server, oldest
+    /// first. RIF stands for requests in flight.
     fn on_load_signal(&mut self, signal: &SignalMessage, at_ns: Nanos) {
         if signal.kind != SignalKind::Probe {
             return;

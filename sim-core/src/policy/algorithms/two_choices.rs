@@ -206,6 +206,8 @@ impl<K: PartialOrd> MinTracker<K> {
 }
 
 impl Policy for TwoChoices {
+    /// Selects the least loaded of the drawn servers. The common case, two distinct servers that are
+    /// both eligible, is handled here. All other cases go to [`Self::choose_sequentially`].
     #[expect(
         clippy::inline_always,
         reason = "a call saves every register: 20 instructions"

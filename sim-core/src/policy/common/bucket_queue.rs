@@ -69,6 +69,8 @@ impl BucketQueue {
     /// Returns whether anything changed.
     #[inline]
     pub(crate) fn set(&mut self, item: u32, new: Option<(f64, u64)>) -> bool {
+        // An item outside the queue is in no list. It has rank 0 and points to the head `SENTINEL`,
+        // whose key is `NO_KEY`, so one comparison covers items inside and outside the queue.
         let (key, rank) = match new {
             Some((key, rank)) => (to_ordered_bits(key), rank),
             None => (NO_KEY, 0),
@@ -82,31 +84,51 @@ impl BucketQueue {
         let head = if key == NO_KEY {
             SENTINEL
         } else {
-            self.head(key, old.head)
+            self.find_or_add_head(key, old.head)
         };
 
         if old.head != SENTINEL {
-            self.link(old.before, old.after);
-            let was_alone = old.before == old.after;
-            if was_alone && old.head != head {
-                let Head { lower, higher, .. } = self.heads[old.head as usize];
-                self.link_heads(lower, higher);
-                self.unused.push(old.head);
-            }
+            self.leave_bucket(old, head);
         }
-
-        let mut member = Member {
-            rank,
-            head,
-            ..Member::default()
-        };
-        if head != SENTINEL {
-            (member.before, member.after) = self.find_neighbors(head, rank, item);
-            self.members[member.before as usize].after = item;
-            self.members[member.after as usize].before = item;
+        if head == SENTINEL {
+            self.members[item as usize] = Member {
+                rank,
+                head,
+                ..Member::default()
+            };
+        } else {
+            self.join_bucket(item, head, rank);
         }
-        self.members[item as usize] = member;
         true
+    }
+
+    /// Takes `member` out of the list of its bucket. If that leaves the bucket empty, removes the
+    /// bucket too, unless it is the bucket `next_head` that the member is about to join.
+    #[inline]
+    fn leave_bucket(&mut self, member: Member, next_head: u32) {
+        self.link(member.before, member.after);
+
+        // In a circular list, both neighbors of the only item are the head.
+        let was_alone = member.before == member.after;
+        if was_alone && member.head != next_head {
+            let Head { lower, higher, .. } = self.heads[member.head as usize];
+            self.link_heads(lower, higher);
+            self.unused.push(member.head);
+        }
+    }
+
+    /// Inserts `item`, which must not be in any list, into the bucket `head` in order of `rank`.
+    #[inline]
+    fn join_bucket(&mut self, item: u32, head: u32, rank: u64) {
+        let (before, after) = self.find_neighbors(head, rank, item);
+        self.members[before as usize].after = item;
+        self.members[after as usize].before = item;
+        self.members[item as usize] = Member {
+            rank,
+            before,
+            after,
+            head,
+        };
     }
 
     /// Returns the members of the bucket `head` that belong before and after `item` with `rank`.
@@ -135,18 +157,20 @@ impl BucketQueue {
 
     /// Returns the head for `key`, and adds one if there is none. The search starts at head `at`.
     #[inline]
-    fn head(&mut self, key: u64, mut at: u32) -> u32 {
+    fn find_or_add_head(&mut self, key: u64, mut at: u32) -> u32 {
         let heads = &self.heads[..];
         let Head {
             key: start_key,
             lower,
             higher,
         } = heads[at as usize];
+        // Most updates move an item to a neighboring bucket.
         let next = std::hint::select_unpredictable(key < start_key, lower, higher);
         if heads[next as usize].key == key {
             return next;
         }
 
+        // Find the lowest head with at least this key. The sentinel has the highest possible key.
         while heads[at as usize].key < key {
             at = heads[at as usize].higher;
         }

@@ -65,32 +65,44 @@ impl<T: HashTable> HashPolicy<T> {
     }
 }
 
+/// Returns the first eligible server in the table's sequence for `hash`. A server without a table
+/// entry is returned only if no server in the table is eligible.
+#[inline]
+fn first_eligible(
+    table: &impl HashTable,
+    hash: u64,
+    candidates: &Candidates<'_>,
+    gate: bool,
+) -> Option<u32> {
+    let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
+    let mut sequence = table.sequence(hash);
+    let early_match = sequence
+        .by_ref()
+        .take(MAX_RANDOM_DRAWS as usize)
+        .find(is_eligible);
+    if early_match.is_some() {
+        return early_match;
+    }
+
+    // Walking the rest of the table is slow, so stop here if no server is eligible.
+    let eligible_count = candidates.eligible(gate).count() as u64;
+    if eligible_count == 0 {
+        return None;
+    }
+
+    let fallback_position = (hash % eligible_count) as usize;
+    sequence
+        .find(is_eligible)
+        .or_else(|| candidates.eligible(gate).nth(fallback_position))
+}
+
 impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPolicy<T> {
+    /// Selects the first eligible server for the key, unless that server is at the load bound.
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let gate = self.capacity_gate;
         let hash = self.hasher.key(candidates.key());
-        let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
         let table = self.table.get(candidates);
-
-        let mut sequence = table.sequence(hash);
-        let early_match = sequence
-            .by_ref()
-            .take(MAX_RANDOM_DRAWS as usize)
-            .find(is_eligible);
-        let first = if let Some(server) = early_match {
-            server
-        } else {
-            // Walking the rest of the table is slow, so stop here if no server is eligible.
-            let eligible_count = candidates.eligible(gate).count() as u64;
-            if eligible_count == 0 {
-                return None;
-            }
-            // Servers without a table entry get keys only if no other server is eligible.
-            let position = (hash % eligible_count) as usize;
-            sequence
-                .find(is_eligible)
-                .or_else(|| candidates.eligible(gate).nth(position))?
-        };
+        let first = first_eligible(table, hash, candidates, gate)?;
 
         let Some(bound) = &mut self.bound else {
             return Some(ServerId(first));
@@ -102,7 +114,7 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPoli
 
         // The quick test has failed. The exact bound depends on which servers are usable.
         self.tracker.update(candidates, |server| {
-            bound.set_usable(server, is_eligible(&server))
+            bound.set_usable(server, candidates.is_eligible(server, gate))
         });
         let server = bound.select(hash, first, table.sequence(hash), in_flight);
         Some(ServerId(server))

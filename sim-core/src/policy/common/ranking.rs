@@ -17,6 +17,7 @@ const VERIFY_ONE_IN: Nanos = 64;
 /// events of [`Policy::on_state_change`], [`Policy::on_send`] and [`Policy::on_response`].
 #[derive(Debug, Default)]
 pub(crate) struct ChangeTracker {
+    /// The servers that await a refresh, in any order and possibly repeated.
     changed: Vec<u32>,
     /// How long the other servers stay unchanged. `None` forces a full scan.
     validity: Option<ScanValidity>,
@@ -45,8 +46,20 @@ impl ChangeTracker {
         }
     }
 
-    /// Calls `refresh` for each server that may have changed, in ID order. `refresh` must return
-    /// whether the server did change; debug builds use that to detect missed changes.
+    /// Starts a full scan: marks every server once, in ID order.
+    #[inline]
+    fn mark_all(&mut self, candidates: &Candidates<'_>) {
+        self.changed.clear();
+        self.changed.extend(0..candidates.len());
+        self.servers = candidates.len() as usize;
+        self.validity = Some(candidates.scan_validity());
+    }
+
+    /// Calls `refresh` for each server that may have changed, in ID order, and clears its mark.
+    /// These are the servers marked since the last update, or all if the last full scan has expired.
+    ///
+    /// `refresh` must return whether the server did change, so that debug builds can detect missed
+    /// changes.
     pub(crate) fn update(
         &mut self,
         candidates: &Candidates<'_>,
@@ -56,25 +69,11 @@ impl ChangeTracker {
             .validity
             .is_some_and(|validity| candidates.is_scan_valid(&validity));
         if is_last_scan_valid {
-            // Sort, because events arrive in no fixed order and may repeat a server.
+            // An exclusion changes whether a server is eligible, but no event reports it.
             self.changed.extend(candidates.excluded());
-            match &mut self.changed[..] {
-                // The common case: one request was sent and one has ended.
-                [first, second] if first != second => {
-                    (*first, *second) = ((*first).min(*second), (*first).max(*second));
-                }
-                [] | [_] => {}
-                _ => {
-                    self.changed.sort_unstable();
-                    self.changed.dedup();
-                }
-            }
+            sort_and_dedup(&mut self.changed);
         } else {
-            // Any server may have changed.
-            self.changed.clear();
-            self.changed.extend(0..candidates.len());
-            self.servers = candidates.len() as usize;
-            self.validity = Some(candidates.scan_validity());
+            self.mark_all(candidates);
         }
 
         for &server in &self.changed {
@@ -82,15 +81,32 @@ impl ChangeTracker {
         }
         self.changed.clear();
 
+        // The exclusion ends with this selection, which is the first change for the next update.
+        self.changed.extend(candidates.excluded());
+
         if cfg!(debug_assertions) && candidates.at_ns().is_multiple_of(VERIFY_ONE_IN) {
             assert!(
                 (0..candidates.len()).all(|server| !refresh(server)),
                 "a change was missed"
             );
         }
+    }
+}
 
-        // The exclusion ends with this selection, so refresh that server next time too.
-        self.changed.extend(candidates.excluded());
+/// Sorts `servers` and removes duplicates, with a shortcut for up to two servers.
+#[expect(clippy::inline_always, reason = "every selection calls it")]
+#[inline(always)]
+fn sort_and_dedup(servers: &mut Vec<u32>) {
+    match &mut servers[..] {
+        // The common case: one request was sent and one has ended.
+        [first, second] if first != second => {
+            (*first, *second) = ((*first).min(*second), (*first).max(*second));
+        }
+        [] | [_] => {}
+        _ => {
+            servers.sort_unstable();
+            servers.dedup();
+        }
     }
 }
 

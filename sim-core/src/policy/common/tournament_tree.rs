@@ -62,6 +62,7 @@ impl TournamentTree {
     /// Sets the `(key, rank)` of an item, or removes the item for `None`. Returns whether anything
     /// changed.
     pub(crate) fn set(&mut self, item: u32, new: Option<(f64, f64)>) -> bool {
+        // With the key in the high half, one integer comparison orders by key and then by rank.
         let order = new.map_or(NO_KEY, |(key, rank)| {
             u128::from(to_ordered_bits(key)) << 64 | u128::from(to_ordered_bits(rank))
         });
@@ -72,7 +73,8 @@ impl TournamentTree {
             return false;
         }
 
-        // Replay the matches from the item's first match up to the final.
+        // Replay the matches from the item's first match up to the final. The winner of match
+        // `at` plays in match `at / 2`, and match 0 holds the overall winner.
         let mut at = orders.len() / 2 + item as usize / 2;
         let mut players = matches[at];
         while at > 0 {

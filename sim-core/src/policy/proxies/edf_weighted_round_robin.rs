@@ -142,6 +142,8 @@ impl Schedule {
 }
 
 impl Policy for Schedule {
+    /// Selects the eligible server with the earliest deadline. Its next deadline follows from its
+    /// current weight: `weight * slow start factor / (in flight + 1)^bias`.
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let has_changed = self.weights.update(candidates);
         if has_changed {
@@ -156,6 +158,7 @@ impl Policy for Schedule {
             bias,
             ..
         } = self;
+        // The schedulers identify a server by its position among the members, not by its ID.
         let server = |position| weights.members.server(position);
         let weight = |position| {
             let weight = weights.at(position) * candidates.slow_start_factor(server(position));
@@ -179,6 +182,17 @@ impl Policy for Schedule {
     }
 }
 
+/// Returns the number of turns that a server with this `weight` has strictly before `time`.
+fn turns_before(time: f64, weight: f64) -> f64 {
+    let turns = (time * weight).floor();
+    // The last of these turns may be at `time` itself, or even later because of rounding.
+    if turns / weight < time {
+        turns
+    } else {
+        (turns - 1.0).max(0.0)
+    }
+}
+
 /// Envoy's scheduler: servers ordered by deadline, then by when they were scheduled. Time is in
 /// units of `1 / weight`.
 #[derive(Debug)]
@@ -191,7 +205,7 @@ struct Edf {
 
 impl Edf {
     /// Creates the schedule for servers `0..n` with these positive weights, as it is after
-    /// `selections` selections.
+    /// `selections` selections. A server has its turns at the multiples of `1 / weight`.
     fn new(weights: &[f64], selections: u32) -> Self {
         let order = TournamentTree::new(weights.len());
         let mut edf = Self {
@@ -204,12 +218,7 @@ impl Edf {
         let time = f64::from(selections) / weights.iter().sum::<f64>();
         let mut remaining = selections;
         for (server, weight) in (0..).zip(weights) {
-            // Count the turns strictly before `time`; rounding must not add one.
-            let mut turns = (time * weight).floor();
-            let is_before_time = turns / weight < time;
-            if !is_before_time {
-                turns = (turns - 1.0).max(0.0);
-            }
+            let turns = turns_before(time, *weight);
             remaining = remaining.saturating_sub(turns as u32);
 
             let last_turn = turns / weight;

@@ -3,7 +3,7 @@
 //!
 //! Cost: O(log servers). Source: `ngx_http_upstream_least_conn_module.c`.
 
-use super::nginx::{NginxConfig, Peers};
+use super::nginx::{NginxConfig, Peers, TakeTurn};
 use crate::policy::prelude::*;
 
 settings! {
@@ -36,9 +36,10 @@ struct LeastConnectionsInTurns(Peers);
 
 impl Policy for LeastConnectionsInTurns {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
-        self.0.select_lowest(candidates, false, |_, server| {
-            candidates.state(server).local_in_flight.into()
-        })
+        self.0
+            .select_lowest(candidates, TakeTurn::OnTie, |_, server| {
+                candidates.state(server).local_in_flight.into()
+            })
     }
 
     fn accept_sticky(&mut self, candidates: &Candidates<'_>, server: ServerId) -> bool {

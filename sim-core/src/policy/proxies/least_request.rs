@@ -51,6 +51,8 @@ impl Parameters for LeastRequestConfig {
         SlowStartRule::ScalesWeights
     }
 
+    /// Builds Envoy's two algorithms: the least loaded of several servers for equal weights, and a
+    /// weighted schedule otherwise. The schedule is left out if the weights can never differ.
     fn build(&self, context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> PolicyState {
         let Self {
             choices,

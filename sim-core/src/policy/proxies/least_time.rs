@@ -18,7 +18,7 @@
 //! Cost: O(log servers), or O(servers) with `inflight`. Source:
 //! `ngx_http_upstream_least_time_module.c`, open source since 2026.
 
-use super::nginx::{NginxConfig, Peers};
+use super::nginx::{NginxConfig, Peers, TakeTurn};
 use crate::policy::prelude::*;
 
 /// NGINX's cap on a response time.
@@ -146,7 +146,7 @@ impl Policy for LeastTime {
                 }
             }
         }
-        peers.select_lowest(candidates, false, |peers, server| {
+        peers.select_lowest(candidates, TakeTurn::OnTie, |peers, server| {
             let halvings =
                 peers.since_checked_ns(server, candidates.at_ns()) / config.half_life_ns();
             let time_ms = times[server as usize].effective_ms(halvings);
