@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use crate::config::events::Event;
 use crate::config::{Incident, Scenario};
 use crate::model::failure::RequestOutcome;
 use crate::model::incident::{BaselineRole, SloLimit, default_limit_ns};
@@ -118,29 +119,21 @@ impl ArrivalBins {
         let incident = scenario.incident();
         let events = scenario.events();
 
-        let mut part_edges = BTreeSet::from([window.end]);
-        part_edges.extend(&period_starts_ns);
-        let mut segment_starts = BTreeSet::from([0]);
-        let mut bin_starts = BTreeSet::new();
-        let mut step_edges_ns = Vec::new();
-        let mut timeline_edges_ns = Vec::new();
-        if let Some(incident) = &incident {
-            let ends_ns = incident.temporary_ns.iter().map(|time_ns| time_ns.end);
-            part_edges.extend(ends_ns.filter(|end_ns| window.contains(end_ns)));
-            segment_starts.insert(incident.afterward_ns.start);
-            step_edges_ns = step_edges_of(incident);
-            timeline_edges_ns = timeline_edges_of(incident);
-            bin_starts.extend([incident.before_ns.start, incident.before_ns.end]);
-        }
-        let part_edges_ns = Vec::from_iter(part_edges);
-        segment_starts.extend(&part_edges_ns);
-        let segment_starts_ns = Vec::from_iter(segment_starts);
+        let part_edges_ns = part_edges_of(&period_starts_ns, &window, incident.as_ref());
+        let segment_starts_ns = segment_starts_of(&part_edges_ns, incident.as_ref());
+        let step_edges_ns = incident.as_ref().map_or_else(Vec::new, step_edges_of);
+        let timeline_edges_ns = incident.as_ref().map_or_else(Vec::new, timeline_edges_of);
 
         // A bin starts at every edge, so that each of the other time spans consists of whole bins.
+        let mut bin_starts: BTreeSet<Nanos> = BTreeSet::new();
         bin_starts.extend(&segment_starts_ns);
         bin_starts.extend(&step_edges_ns);
         bin_starts.extend(&timeline_edges_ns);
         bin_starts.extend(events.iter().map(|event| event.at_ns.min(window.end)));
+        if let Some(incident) = &incident {
+            bin_starts.extend([incident.before_ns.start, incident.before_ns.end]);
+        }
+
         let bins = bin_starts
             .iter()
             .map(|&start_ns| Bin {
@@ -150,22 +143,11 @@ impl ArrivalBins {
             })
             .collect();
 
+        // A fault at time 0 cannot meet any request in flight.
         let first_fault = events
             .iter()
             .find(|event| !event.is_up() && event.at_ns > 0);
         let first_fault_ns = first_fault.map_or(Nanos::MAX, |event| event.at_ns);
-
-        let mut stalls = Vec::new();
-        for event in events {
-            if !event.is_end
-                && let Some(time_ns) = event.stall_ns
-            {
-                stalls.push(Stall {
-                    time_ns,
-                    servers: event.servers,
-                });
-            }
-        }
 
         Some(Self {
             bins,
@@ -183,7 +165,7 @@ impl ArrivalBins {
                 .closed_loops()
                 .any(|closed_loop| closed_loop.is_some()),
             first_fault_ns,
-            stalls,
+            stalls: stalls_of(events),
             overdue_ns: scenario.in_flight_ns(),
             window,
         })
@@ -250,6 +232,48 @@ impl ArrivalBins {
         }
         None
     }
+}
+
+/// Returns the sorted times that divide `window` into parts: the starts of the periods, the ends of
+/// temporary faults, and the end of the window.
+fn part_edges_of(
+    period_starts_ns: &[Nanos],
+    window: &Range<Nanos>,
+    incident: Option<&Incident>,
+) -> Vec<Nanos> {
+    let mut edges = BTreeSet::from([window.end]);
+    edges.extend(period_starts_ns);
+    if let Some(incident) = incident {
+        let ends_ns = incident.temporary_ns.iter().map(|time_ns| time_ns.end);
+        edges.extend(ends_ns.filter(|end_ns| window.contains(end_ns)));
+    }
+    Vec::from_iter(edges)
+}
+
+/// Returns the sorted starts of the time spans that get an exact histogram, beginning with 0.
+fn segment_starts_of(part_edges_ns: &[Nanos], incident: Option<&Incident>) -> Vec<Nanos> {
+    let mut starts: BTreeSet<Nanos> = BTreeSet::from([0]);
+    starts.extend(part_edges_ns);
+    if let Some(incident) = incident {
+        starts.insert(incident.afterward_ns.start);
+    }
+    Vec::from_iter(starts)
+}
+
+/// Returns the stalls that `events` start, in the same order.
+fn stalls_of(events: Vec<Event>) -> Vec<Stall> {
+    let mut stalls = Vec::new();
+    for event in events {
+        if !event.is_end
+            && let Some(time_ns) = event.stall_ns
+        {
+            stalls.push(Stall {
+                time_ns,
+                servers: event.servers,
+            });
+        }
+    }
+    stalls
 }
 
 /// Iterates over the time spans between ascending `edges_ns`.
