@@ -43,6 +43,50 @@ struct Protocol {
     first_contact: Option<u32>,
 }
 
+impl Protocol {
+    /// Sends and counts the pending messages. `packet_loss` is the probability of losing a packet.
+    fn send_messages(&mut self, context: &mut PeerContext<'_>, packet_loss: f64) {
+        for (to, message) in self.out.messages.drain(..) {
+            let transmission = Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, packet_loss);
+            context.counters.result.members.messages += transmission.packets;
+            context.counters.result.members.bytes += transmission.bytes;
+            context.outbox.send(
+                context.params,
+                context.counters,
+                context.quantum,
+                to,
+                Payload::Membership(message),
+                transmission,
+            );
+        }
+    }
+
+    /// Compares the pending events with the actual state of the nodes, and notes the first contact
+    /// after a restart.
+    fn record_events(&mut self, context: &mut PeerContext<'_>) {
+        let result = &mut context.counters.result;
+        for event in self.out.events.drain(..) {
+            match event {
+                MembershipEvent::Suspected(node) if context.statuses.is_up(node) => {
+                    result.members.false_suspicions += 1;
+                }
+                MembershipEvent::Suspected(node) => {
+                    let now_ns = context.quantum * context.params.context.ticks.quantum_ns;
+                    result.suspicions.push((node, now_ns));
+                }
+                MembershipEvent::Died(node) => {
+                    result.members.false_deaths += u64::from(context.statuses.is_up(node));
+                }
+                MembershipEvent::Joined(node) if self.is_new => {
+                    self.is_new = false;
+                    self.first_contact = Some(node);
+                }
+                MembershipEvent::Joined(_) => {}
+            }
+        }
+    }
+}
+
 /// What a node reads and writes while it handles messages from other nodes.
 pub(crate) struct PeerContext<'a> {
     /// The parameters of the run.
@@ -197,41 +241,8 @@ impl ClusterView {
         action(&mut protocol.membership, &mut membership_context);
         protocol.due = protocol.membership.next_due(rules);
 
-        for (to, message) in protocol.out.messages.drain(..) {
-            let transmission =
-                Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
-            context.counters.result.members.messages += transmission.packets;
-            context.counters.result.members.bytes += transmission.bytes;
-            context.outbox.send(
-                params,
-                context.counters,
-                context.quantum,
-                to,
-                Payload::Membership(message),
-                transmission,
-            );
-        }
-
-        let result = &mut context.counters.result;
-        for event in protocol.out.events.drain(..) {
-            match event {
-                MembershipEvent::Suspected(node) if context.statuses.is_up(node) => {
-                    result.members.false_suspicions += 1;
-                }
-                MembershipEvent::Suspected(node) => {
-                    let now_ns = context.quantum * params.context.ticks.quantum_ns;
-                    result.suspicions.push((node, now_ns));
-                }
-                MembershipEvent::Died(node) => {
-                    result.members.false_deaths += u64::from(context.statuses.is_up(node));
-                }
-                MembershipEvent::Joined(node) if protocol.is_new => {
-                    protocol.is_new = false;
-                    protocol.first_contact = Some(node);
-                }
-                MembershipEvent::Joined(_) => {}
-            }
-        }
+        protocol.send_messages(context, rules.config.loss);
+        protocol.record_events(context);
     }
 
     /// Returns the quantum of the protocol's next timer.

@@ -130,19 +130,15 @@ impl StatusMonitor {
     /// Runs one round of failure detection for the sorted `servers` that the node monitors.
     ///
     /// Returns the reports of the servers that have been silent for the whole timeout. The node
-    /// must now ask the other monitors about these servers.
+    /// must now ask the other monitors about these servers. A server that is still silent in a later
+    /// round is reported as down.
     pub(super) fn check(&mut self, servers: &[u32], quantum: u64) -> Vec<StatusReport> {
+        // One round without any message stops the reports, and a whole timeout means isolation.
         let is_connected = std::mem::take(&mut self.is_connected);
         let timeout = self.timeout;
         let is_isolated = quantum - self.last_contact >= timeout;
 
-        self.watches.retain(|server, watch| {
-            let is_kept = servers.binary_search(server).is_ok();
-            if !is_kept && watch.is_unheard {
-                self.changed.push(*server);
-            }
-            is_kept
-        });
+        self.retain_watches(servers);
 
         let mut overdue = Vec::new();
         for &server in servers {
@@ -172,6 +168,18 @@ impl StatusMonitor {
         }
 
         overdue
+    }
+
+    /// Stops watching all but the sorted `servers`. A dropped server that only this node treated as
+    /// down counts as changed, because its status in the table applies again.
+    fn retain_watches(&mut self, servers: &[u32]) {
+        self.watches.retain(|server, watch| {
+            let is_kept = servers.binary_search(server).is_ok();
+            if !is_kept && watch.is_unheard {
+                self.changed.push(*server);
+            }
+            is_kept
+        });
     }
 
     /// Empties the list of changed servers, and returns the status of each as this node sees it.

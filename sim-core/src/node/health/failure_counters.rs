@@ -61,7 +61,8 @@ impl FailureCounters {
 
     /// Counts an attempt that ended at `at_ns`. `failure` is `None` for a success.
     ///
-    /// If the server reaches a limit, returns the time from which its ejection is measured.
+    /// If the server reaches a limit, returns the time from which its ejection is measured. That is
+    /// `at_ns` for a streak, and the time of the oldest failure for a window.
     #[inline]
     pub(super) fn record(
         &mut self,
@@ -78,21 +79,26 @@ impl FailureCounters {
 
         let is_gateway_failure = kind != FailureKind::Failed;
         let gateway_limit = config.consecutive_gateway_failures;
-        let mut is_at_limit = advance(&mut streaks.gateway, is_gateway_failure, gateway_limit);
+        let is_at_gateway_limit = advance(&mut streaks.gateway, is_gateway_failure, gateway_limit);
 
         let is_listed = config.on.contains(kind);
-        let mut oldest_ns = None;
-        match config.window_ns {
-            Some(window_ns) if is_listed => {
-                oldest_ns = self.record_in_window(server, at_ns, window_ns);
+        let listed_limit_ns = match config.window_ns {
+            Some(window_ns) if is_listed => self.record_in_window(server, at_ns, window_ns),
+            Some(_) => None,
+            // Unless it is listed, a rejection by a full server neither extends nor ends the streak.
+            None if !is_listed && kind == FailureKind::Full => None,
+            None => {
+                let is_at_limit =
+                    advance(&mut streaks.listed, is_listed, config.consecutive_failures);
+                is_at_limit.then_some(at_ns)
             }
-            None if is_listed || kind != FailureKind::Full => {
-                is_at_limit |= advance(&mut streaks.listed, is_listed, config.consecutive_failures);
-            }
-            _ => {}
-        }
+        };
 
-        if is_at_limit { Some(at_ns) } else { oldest_ns }
+        if is_at_gateway_limit {
+            Some(at_ns)
+        } else {
+            listed_limit_ns
+        }
     }
 
     /// Adds a failure to the window of a server. If the window holds as many failures as the limit,

@@ -99,6 +99,7 @@ impl Membership {
     pub(super) fn probe(&mut self, cx: &mut MembershipContext<'_>) {
         let MembershipContext { rules, quantum, .. } = *cx;
 
+        // With Lifeguard, a helper that got no ack says so, which shows that it is reachable itself.
         while let Some(relay) = self.prober.take_relay(|relay| relay.expires <= quantum) {
             if rules.config.lifeguard {
                 let sequence = relay.requester_sequence;
@@ -117,6 +118,7 @@ impl Membership {
 
         // The interval is over, so a probe that is still open has failed.
         if let Some(failed) = self.prober.probe.take() {
+            // Helpers that sent not even a nack suggest that the problem is at this node.
             let silent_helpers = failed.helpers.saturating_sub(failed.nacks);
             let penalty = if failed.helpers > 0 {
                 silent_helpers
@@ -127,6 +129,7 @@ impl Membership {
             self.accuse(failed.target, cx);
         }
 
+        // A higher score means worse local health, and slows down the probes.
         let interval = rules.probe_interval * u64::from(1 + self.health_score);
         let has_fired = advance_timer(&mut self.prober.next_probe, quantum, interval);
         if has_fired {
