@@ -239,6 +239,7 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
         Some(format!("probability,value_ns\n{}", rows.collect::<String>()).into())
     }
 
+    /// Checks that the `(probability, time)` rows form a distribution with a positive mean.
     fn check(&self, quantiles: &mut Vec<(f64, f64)>, checker: &mut Checker) {
         /// The rounding error that the first and the last probability may have.
         const TOLERANCE: f64 = 1e-12;
@@ -261,12 +262,14 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
             let (next_probability, next_time_ns) = pair[1];
             !(probability <= next_probability && time_ns <= next_time_ns)
         });
-        // Rows count from 1, and the second row of the pair is at fault.
-        let row = falling.unwrap_or_default() + 2;
-        let message = ErrorMessage::new(format!(
-            "probabilities and values must not decrease, but they do in row {row}"
-        ));
-        checker.check(falling.is_none(), "", &[], message);
+        if let Some(pair_index) = falling {
+            // Rows count from 1, and the second row of the pair is at fault.
+            let row = pair_index + 2;
+            let message = ErrorMessage::new(format!(
+                "probabilities and values must not decrease, but they do in row {row}"
+            ));
+            checker.check(false, "", &[], message);
+        }
 
         let possible = |ns: f64| (0.0..=MAX_DURATION_NS as f64).contains(&ns);
         let mean_ns = ServiceDistribution::Empirical {

@@ -53,13 +53,16 @@ impl InitialEntries {
     pub(crate) fn expiry_ns(&self, key: u64, seed: u64, at_ns: Nanos) -> Option<Nanos> {
         let cache = &self.cache;
         let share = cache.popularity.share_of_key(key);
+        // A hash replaces a random draw, so that every lookup of the key sees the same entry.
         let bits = mix(seed ^ mix(key));
         let draw = unit_interval(bits);
 
         // The key survives if its last request before time 0 is still within the residence time.
         if let Some(residence) = self.residence {
             let elapsed_requests = seconds(at_ns) * cache.per_s.max(0.0);
-            let survives = draw < -libm::expm1(-share * (residence - elapsed_requests));
+            // The probability of at least one Poisson arrival is `1 - exp(-expected)`.
+            let survival_probability = -libm::expm1(-share * (residence - elapsed_requests));
+            let survives = draw < survival_probability;
             if !survives {
                 return None;
             }
@@ -74,6 +77,7 @@ impl InitialEntries {
             }
         }
 
+        // In the steady state, the remaining time to live is uniformly distributed.
         let expiry_ns = match cache.ttl_ns {
             Some(ttl_ns) => (unit_interval(mix(bits)) * ttl_ns as f64) as Nanos,
             None => Nanos::MAX,
