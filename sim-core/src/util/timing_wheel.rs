@@ -326,19 +326,32 @@ impl<T: Copy + Default> TimingWheel<T> {
     }
 
     /// Returns the earliest tick whose bucket holds records.
+    ///
+    /// The buckets form a ring that starts at the tick `base`. `occupied` has one bit per bucket.
     #[inline]
     fn next_occupied(&self) -> Option<u64> {
         let from = self.base;
         let slot = from & self.mask;
-        let first = (slot / 64) as usize;
-        let remaining_bits = self.occupied[first] >> (slot % 64);
+        let first_word = (slot / 64) as usize;
+        let remaining_bits = self.occupied[first_word] >> (slot % 64);
         if remaining_bits != 0 {
             return Some(from + u64::from(remaining_bits.trailing_zeros()));
         }
+        // A small wheel shows in a single word that it is empty.
         if matches!(self.occupied_words[..], [0]) {
             return None;
         }
 
+        let word = self.next_occupied_word(first_word)?;
+        let found_slot = (word * 64) as u64 + u64::from(self.occupied[word].trailing_zeros());
+        let ticks_ahead = found_slot.wrapping_sub(from) & self.mask;
+        Some(from + ticks_ahead)
+    }
+
+    /// Returns the index of the next word of `occupied` after `first` that is not 0. The number of words
+    /// is a power of two, and `occupied_words` has one bit for each.
+    #[inline]
+    fn next_occupied_word(&self, first: usize) -> Option<usize> {
         let words = self.occupied.len();
         // Scan the following words 64 at a time, wrapping around to include the first word again.
         let mut word = first + 1;
@@ -351,10 +364,7 @@ impl<T: Copy + Default> TimingWheel<T> {
                 continue;
             }
 
-            let found_word = at + occupied_words.trailing_zeros() as usize;
-            let found_bit = self.occupied[found_word].trailing_zeros();
-            let slot = (found_word * 64) as u64 + u64::from(found_bit);
-            return Some(from + (slot.wrapping_sub(from) & self.mask));
+            return Some(at + occupied_words.trailing_zeros() as usize);
         }
         None
     }

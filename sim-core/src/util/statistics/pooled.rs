@@ -54,26 +54,44 @@ fn cumulative_counts(histogram: &LatencyHistogram, buckets: &[RangeInclusive<Nan
     counts
 }
 
+/// Deals the runs that are not empty to at most [`MAX_GROUPS`] groups in turn, and merges each group.
+fn merge_into_groups<'h>(
+    runs: impl IntoIterator<Item = &'h PackedHistogram>,
+) -> Vec<LatencyHistogram> {
+    let mut merged: Vec<LatencyHistogram> = Vec::new();
+    for (number, run) in runs.into_iter().filter(|run| !run.is_empty()).enumerate() {
+        match merged.get_mut(number % MAX_GROUPS) {
+            Some(group) => group.merge(&run.unpack()),
+            None => merged.push(run.unpack()),
+        }
+    }
+    merged
+}
+
+/// Returns the consecutive buckets of `histogram` that cover `min_ns..=max_ns`, including empty ones.
+fn buckets_between(
+    histogram: &LatencyHistogram,
+    min_ns: Nanos,
+    max_ns: Nanos,
+) -> Vec<RangeInclusive<Nanos>> {
+    let mut buckets = vec![histogram.bucket(min_ns)];
+    while let Some(last) = buckets.last()
+        && *last.end() < max_ns
+    {
+        let next = histogram.bucket(last.end() + 1);
+        buckets.push(next);
+    }
+    buckets
+}
+
 impl PooledRuns {
     /// Merges the histograms that are not empty. Returns `None` if there is none.
     pub(crate) fn new<'h>(runs: impl IntoIterator<Item = &'h PackedHistogram>) -> Option<Self> {
-        let mut merged: Vec<LatencyHistogram> = Vec::new();
-        for (number, run) in runs.into_iter().filter(|run| !run.is_empty()).enumerate() {
-            match merged.get_mut(number % MAX_GROUPS) {
-                Some(group) => group.merge(&run.unpack()),
-                None => merged.push(run.unpack()),
-            }
-        }
+        let merged = merge_into_groups(runs);
 
         let min_ns = merged.iter().map(LatencyHistogram::min_ns).min()?;
         let max_ns = merged.iter().map(LatencyHistogram::max_ns).max()?;
-        let mut buckets = vec![merged[0].bucket(min_ns)];
-        while let Some(last) = buckets.last()
-            && *last.end() < max_ns
-        {
-            let next = merged[0].bucket(last.end() + 1);
-            buckets.push(next);
-        }
+        let buckets = buckets_between(&merged[0], min_ns, max_ns);
 
         let mut groups: Vec<Vec<u64>> = merged
             .iter()
