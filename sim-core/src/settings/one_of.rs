@@ -165,8 +165,26 @@ pub(crate) fn or_default<T: SettingsEnum>(value: &mut T, keys: &mut KeyVisitor<'
     keys.one_of(value);
 }
 
+/// If the chosen variant `word` of `value` has no settings, reports every key in its table.
+fn reject_keys_of_plain_variant(
+    reader: &mut SettingsReader<'_>,
+    section: &mut Section<'_>,
+    word: &'static str,
+    value: &mut dyn SettingsEnum,
+) {
+    let has_no_settings = KeyVisitor::serialize(|keys| value.chosen(keys)).is_empty();
+    if let Some(item) = section.get(reader, word)
+        && has_no_settings
+    {
+        // Closing the table unread reports every key in it as unknown.
+        Section::open(reader, &item).close(reader);
+    }
+}
+
 impl KeyVisitor<'_, '_, '_> {
     /// Visits an enum whose variant names are keys of the current table.
+    ///
+    /// A file must state exactly one of these keys, or none if the enum has a variant without a name.
     pub fn one_of(&mut self, value: &mut dyn SettingsEnum) {
         match self {
             Self::Read(reader, section) => {
@@ -175,22 +193,15 @@ impl KeyVisitor<'_, '_, '_> {
                 let has_unnamed_variant = words.contains(&"");
                 words.retain(|word| !word.is_empty());
 
-                let mut chosen = words.clone();
-                chosen.retain(|word| section.get(reader, word).is_some());
+                let mut stated = words.clone();
+                stated.retain(|word| section.get(reader, word).is_some());
 
                 let allowed = format!("exactly one of {}", words.join(", "));
-                match chosen[..] {
+                match stated[..] {
                     [] if has_unnamed_variant => value.choose(""),
                     [word] => {
                         value.choose(word);
-                        let has_no_settings =
-                            KeyVisitor::serialize(|keys| value.chosen(keys)).is_empty();
-                        if let Some(item) = section.get(reader, word)
-                            && has_no_settings
-                        {
-                            // Closing the table unread reports every key in it as unknown.
-                            Section::open(reader, &item).close(reader);
-                        }
+                        reject_keys_of_plain_variant(reader, section, word, value);
                         value.chosen(self);
                     }
                     // An unknown key may be a misspelled variant name, and is reported separately.

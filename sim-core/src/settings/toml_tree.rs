@@ -195,12 +195,7 @@ fn syntax_error(parser_error: &toml::de::Error, text: &str, layer: SourceLayer) 
     // The parser reports each backslash of a Windows path. These errors are moved to the first
     // backslash of the string, so that they are equal and the caller keeps only one.
     let is_about_escape = message.contains("escaped value") || message.contains("unicode value");
-    if is_about_escape
-        && let Some((before, string)) = text[..span.start].rsplit_once('"')
-        && let Some(offset) = string.find('\\')
-    {
-        let string_start = before.len() + 1;
-        let backslash = string_start + offset;
+    if is_about_escape && let Some(backslash) = find_first_backslash(&text[..span.start]) {
         return ConfigError {
             span: Some(backslash..backslash + 1),
             problem: "invalid TOML: this string has an invalid escape sequence".into(),
@@ -209,6 +204,13 @@ fn syntax_error(parser_error: &toml::de::Error, text: &str, layer: SourceLayer) 
     }
 
     error
+}
+
+/// Returns the byte offset of the first backslash after the last double quote in `text`.
+fn find_first_backslash(text: &str) -> Option<usize> {
+    let string_start = text.rfind('"')? + 1;
+    let offset = text[string_start..].find('\\')?;
+    Some(string_start + offset)
 }
 
 /// Returns the number of the first line that assigns a value to `key`, counting from 1.
