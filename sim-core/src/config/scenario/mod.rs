@@ -317,6 +317,24 @@ impl Scenario {
 
     /// Checks the size of the fleet, the names of its groups, and that its servers can be discovered.
     fn check_fleet(&self, checker: &mut Checker) {
+        self.check_groups(checker);
+
+        let message =
+            ErrorMessage::new("needs heartbeats, or load balancers never discover a server")
+                .help("remove this key, or turn heartbeats on");
+        let can_discover_servers = self.health.discovery.starts_configured || self.heartbeat.is_on;
+        checker.check(
+            can_discover_servers,
+            "discovery.initial",
+            &["heartbeat"],
+            message,
+        );
+
+        self.check_fleet_size(checker);
+    }
+
+    /// Checks that the server groups are not too many, and that their names are unique.
+    fn check_groups(&self, checker: &mut Checker) {
         let groups = self.servers.len();
         let message = ErrorMessage::new(format!("has too many groups ({groups})"))
             .allowed(format!("{MAX_GROUPS}"))
@@ -335,18 +353,10 @@ impl Scenario {
                 checker.check(false, &format!("servers.{index}.name"), &[], message);
             }
         }
+    }
 
-        let message =
-            ErrorMessage::new("needs heartbeats, or load balancers never discover a server")
-                .help("remove this key, or turn heartbeats on");
-        let can_discover_servers = self.health.discovery.starts_configured || self.heartbeat.is_on;
-        checker.check(
-            can_discover_servers,
-            "discovery.initial",
-            &["heartbeat"],
-            message,
-        );
-
+    /// Checks the number of servers, and the total size of the load balancers' views of them.
+    fn check_fleet_size(&self, checker: &mut Checker) {
         let servers = checker.limits.max_servers;
         let message = ErrorMessage::new("the scenario has too many servers").allowed(format!(
             "at most {MAX_SERVERS}, including those that `add` faults create"
