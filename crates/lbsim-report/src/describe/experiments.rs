@@ -42,6 +42,10 @@ pub enum Layout {
 }
 
 impl Layout {
+    const fn is_html(self) -> bool {
+        matches!(self, Self::Page | Self::Folded)
+    }
+
     /// Returns whether a table with this layout has a row for `trial`.
     pub const fn lists(self, trial: &Trial) -> bool {
         // Removing a fault shows how much of the problem that fault causes, which is worth knowing
@@ -112,19 +116,12 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
         &explanation.baseline,
     ));
 
-    let is_html = matches!(layout, Layout::Page | Layout::Folded);
-    let mut trials = Vec::from_iter(&explanation.trials);
-    trials.retain(|trial| layout.lists(trial));
-    if is_html {
-        trials.sort_by(|a, b| a.score.bad_share().total_cmp(&b.score.bad_share()));
-    }
-    trials.sort_by_key(|trial| trial.effect);
-
+    let trials = list_trials(explanation, layout);
     let mut previous_section = "";
     for trial in &trials {
         let section_name = section(trial);
         let change = describe(&trial.experiment);
-        let label = if is_html {
+        let label = if layout.is_html() {
             format!("{}: {change}", name_effect(trial.effect))
         } else if section_name == previous_section {
             format!("{:GROUP_WIDTH$}{change}", "")
@@ -143,14 +140,31 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
     }
 
     let scores = once(&explanation.baseline).chain(trials.iter().map(|trial| &trial.score));
-    let shares = scores.map(Score::bad_share).map(|value| Estimate {
+    let bad_shares = scores.map(Score::bad_share).map(share_with_bar).collect();
+    // Only the second column, `FAILED OR SLOW`, has bars.
+    table.with_estimates(vec![Vec::new(), bad_shares])
+}
+
+/// Returns the trials that `layout` lists, sorted by their effect. Trials with the same effect stay
+/// in their groups in the terminal, and are sorted by their gain in HTML.
+fn list_trials(explanation: &Explanation, layout: Layout) -> Vec<&Trial> {
+    let mut trials = Vec::from_iter(&explanation.trials);
+    trials.retain(|trial| layout.lists(trial));
+    if layout.is_html() {
+        trials.sort_by(|a, b| a.score.bad_share().total_cmp(&b.score.bad_share()));
+    }
+    trials.sort_by_key(|trial| trial.effect);
+    trials
+}
+
+fn share_with_bar(share: f64) -> Estimate {
+    Estimate {
         bar: Some(Bar {
-            value,
+            value: share,
             ..Bar::default()
         }),
-        ..EstimateParts::from(percentage(value)).into()
-    });
-    table.with_estimates(vec![Vec::new(), shares.collect()])
+        ..EstimateParts::from(percentage(share)).into()
+    }
 }
 
 /// Returns the rows below the table of the experiments, which define "slow" and account for the

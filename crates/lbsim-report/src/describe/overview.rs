@@ -26,9 +26,23 @@ pub fn question(report: &Report) -> String {
     if first_sentence.ends_with('?') && is_unchanged {
         return first_sentence;
     }
+
+    let question = generate_question(report);
+    // Mention the faults only if they are the same at all points that have any.
+    let mut versions = periods::list_distinct_faults(report);
+    versions.retain(|faults| !faults.is_empty());
+    match &versions[..] {
+        [faults] if faults.len() == 1 => format!("{}. {question}", capitalize(&faults[0])),
+        [faults] => format!("There are {} faults. {question}", faults.len()),
+        _ => question,
+    }
+}
+
+/// Returns a question about what the report varies, or about its policy if nothing varies.
+fn generate_question(report: &Report) -> String {
     let axes: Vec<_> = report.grid.dimensions().collect();
     let capacity_axis = report.capacity.as_ref().map(|capacity| capacity.axis);
-    let question = match (capacity_axis, &axes[..]) {
+    match (capacity_axis, &axes[..]) {
         (Some(CapacityAxis::Servers), _) => {
             "How large must the fleet be to meet the SLO?".to_owned()
         }
@@ -55,13 +69,6 @@ pub fn question(report: &Report) -> String {
                 join_with_and(&names.collect::<Vec<_>>())
             )
         }
-    };
-    let mut versions = periods::list_distinct_faults(report);
-    versions.retain(|faults| !faults.is_empty());
-    match &versions[..] {
-        [faults] if faults.len() == 1 => format!("{}. {question}", capitalize(&faults[0])),
-        [faults] => format!("There are {} faults. {question}", faults.len()),
-        _ => question,
     }
 }
 
