@@ -54,6 +54,8 @@ pub(super) struct Bar {
 }
 
 impl BarChart {
+    /// Draws the groups from top to bottom, above the axis. The plot area starts at x = 0, so the
+    /// labels to its left have negative positions.
     pub(super) fn draw(&self) -> Panel {
         let label_width = self
             .groups
@@ -79,6 +81,7 @@ impl BarChart {
             }
         }
 
+        // The bars determine where the axis goes, but must be painted over it.
         let axis_y = y + GROUP_GAP;
         let mut canvas = self.draw_axis(axis_y);
         let bottom = axis_y + 2.3 * LINE_HEIGHT;

@@ -117,36 +117,43 @@ fn describe_switch(error: &ConfigError) -> Option<String> {
 
 /// Returns a copy of `error`. If the error is a common mistake, the copy suggests a specific fix.
 pub fn with_hint(error: &ConfigError) -> ConfigError {
-    let is_override = error.origin.is_option();
-    let fix = if let Some((key, example)) = intended_key(error) {
-        if is_override {
-            format!("write {key}={example}")
-        } else {
-            format!("the key is `{key}`")
+    if let Some(fix) = suggest_intended_key(error).or_else(|| describe_switch(error)) {
+        // This fix replaces the general advice.
+        ConfigError {
+            allowed: None,
+            quick_fixes: Vec::new(),
+            ..error.clone().fix(fix)
         }
-    } else if let Some(fix) = describe_switch(error) {
-        fix
     } else if error.key == "warmup" && error.origin == Origin::File && error.fix.is_none() {
-        return error.clone().fix("change it here, or with --warmup TIME");
+        error.clone().fix("change it here, or with --warmup TIME")
     } else if is_duration_for_distribution(error) {
-        let name = error.key.rsplit('.').next().unwrap_or_default();
-        let value = error.value_text.as_deref().unwrap_or_default();
-        let fix = if is_override {
-            format!(
-                "name a distribution: {}.exponential.mean={value}",
-                error.key
-            )
-        } else {
-            format!("name a distribution: {name}.exponential.mean = {value}")
-        };
-        return error.clone().fix(fix);
+        error.clone().fix(suggest_distribution(error))
     } else {
-        return error.clone();
-    };
-    ConfigError {
-        allowed: None,
-        quick_fixes: Vec::new(),
-        ..error.clone().fix(fix)
+        error.clone()
+    }
+}
+
+/// Names the key that the user probably meant, with an example if the error is in an option.
+fn suggest_intended_key(error: &ConfigError) -> Option<String> {
+    let (key, example) = intended_key(error)?;
+    Some(if error.origin.is_option() {
+        format!("write {key}={example}")
+    } else {
+        format!("the key is `{key}`")
+    })
+}
+
+/// Shows how to write the rejected duration as the mean of a distribution.
+fn suggest_distribution(error: &ConfigError) -> String {
+    let name = error.key.rsplit('.').next().unwrap_or_default();
+    let value = error.value_text.as_deref().unwrap_or_default();
+    if error.origin.is_option() {
+        format!(
+            "name a distribution: {}.exponential.mean={value}",
+            error.key
+        )
+    } else {
+        format!("name a distribution: {name}.exponential.mean = {value}")
     }
 }
 

@@ -67,6 +67,8 @@ pub(crate) fn source_of<'a>(
     }
 }
 
+/// Formats `error` as a compiler would. If the error has a position in `base` or `sweep`, the text
+/// quotes that part of the file. Otherwise, it names the file and any rejected value.
 fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     let (path, text) = source_of(base, sweep, error);
     let ConfigError {

@@ -72,6 +72,7 @@ impl<'a> ExplanationJson<'a> {
     /// Converts `explanation` to its JSON form.
     pub fn new(explanation: &'a Explanation) -> Self {
         let to_json = |experiment: &'a Experiment| {
+            // An experiment's own override replaces a common override of the same key.
             let mut common = explanation.common.clone();
             common.retain(|(key, _)| experiment.assignments.iter().all(|(other, _)| other != key));
             ExperimentJson {

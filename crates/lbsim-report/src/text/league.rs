@@ -83,6 +83,7 @@ fn setup(league: &League, entry: &LeagueEntry, replications: usize) -> Facts {
     )
 }
 
+/// Builds the ranking, with one row per policy. A `*` marks the policies that the user chose.
 fn table(standings: &[Standing<'_>], entry: &LeagueEntry) -> Table {
     let rows = standings.iter().map(|standing| {
         let marker = if find_candidate(entry, standing).is_some() {
