@@ -302,6 +302,28 @@ impl<'f> ErrorList<'f> {
         !self.are_rules_valid || self.file.keeps(values, policy)
     }
 
+    /// Returns whether the rules may keep a point of a combination, so that its scenario must be
+    /// resolved. `axis_labels` holds the combination's policies, if an axis sets them.
+    pub(super) fn keeps_any_policy(
+        &mut self,
+        values: &[usize],
+        axis_labels: Option<&[String]>,
+    ) -> bool {
+        match axis_labels {
+            // The value of the policy axis is invalid. Continue in order to report that error.
+            Some([]) => true,
+            Some(labels) => {
+                // Visit every label, because `keeps` also records which rules match.
+                let mut keeps_any = false;
+                for label in labels {
+                    keeps_any |= self.keeps(values, Some(label));
+                }
+                keeps_any
+            }
+            None => self.keeps(values, None),
+        }
+    }
+
     /// Records that the scenario of `combination` was parsed. `errors` is empty if the scenario is
     /// valid.
     pub fn visit(&mut self, combination: u64, errors: Vec<ConfigError>) {
@@ -337,13 +359,23 @@ impl<'f> ErrorList<'f> {
             .iter()
             .map(|repeated| self.with_context(repeated))
             .collect();
+        errors.extend(self.check_filter_rules());
+        errors.extend(self.check_baseline_rule());
+
+        if errors.is_empty() && points == 0 {
+            errors.push(self.no_points_error());
+        }
+
+        errors
+    }
+
+    /// Returns errors for the `include` and `exclude` rules that are invalid or never matched.
+    fn check_filter_rules(&self) -> Vec<ConfigError> {
         let SweepFile {
-            include,
-            exclude,
-            baseline,
-            ..
+            include, exclude, ..
         } = self.file;
 
+        let mut errors = Vec::new();
         for (rule, used) in include.iter().chain(exclude).zip(&self.used) {
             let condition_errors: Vec<ConfigError> = rule
                 .conditions
@@ -357,8 +389,13 @@ impl<'f> ErrorList<'f> {
             }
             errors.extend(condition_errors);
         }
+        errors
+    }
 
-        for condition in baseline.iter().flat_map(|rule| &rule.conditions) {
+    /// Returns errors unless each condition of the `baseline` rule names one existing value.
+    fn check_baseline_rule(&self) -> Vec<ConfigError> {
+        let mut errors = Vec::new();
+        for condition in self.file.baseline.iter().flat_map(|rule| &rule.conditions) {
             errors.extend(self.check_condition("baseline", condition));
             if condition.values.len() > 1 {
                 let message =
@@ -366,19 +403,22 @@ impl<'f> ErrorList<'f> {
                 errors.push(sweep_error("baseline", Some(condition.location()), message));
             }
         }
-
-        if errors.is_empty() && points == 0 {
-            let (key, rule) = match (include.first(), exclude.first()) {
-                (Some(rule), _) => ("include", Some(rule)),
-                (None, Some(rule)) => ("exclude", Some(rule)),
-                (None, None) => ("axes", None),
-            };
-            let message = ErrorMessage::new("[[include]] and [[exclude]] leave no combinations")
-                .help("remove an [[exclude]] rule, or add an [[include]] rule");
-            errors.push(sweep_error(key, rule.map(|rule| &rule.location), message));
-        }
-
         errors
+    }
+
+    /// Returns the error for a sweep without points. The error points to the first rule.
+    fn no_points_error(&self) -> ConfigError {
+        let SweepFile {
+            include, exclude, ..
+        } = self.file;
+        let (key, rule) = match (include.first(), exclude.first()) {
+            (Some(rule), _) => ("include", Some(rule)),
+            (None, Some(rule)) => ("exclude", Some(rule)),
+            (None, None) => ("axes", None),
+        };
+        let message = ErrorMessage::new("[[include]] and [[exclude]] leave no combinations")
+            .help("remove an [[exclude]] rule, or add an [[include]] rule");
+        sweep_error(key, rule.map(|rule| &rule.location), message)
     }
 
     /// Returns the error with enough context to reproduce it.
@@ -409,19 +449,25 @@ impl<'f> ErrorList<'f> {
         }
 
         let faulty_axis = faulty_value.map(|(axis, _)| axis);
-        let values = self.file.value_indices(repeated.first_combination);
-        let mut context = Vec::new();
+        let context = self.describe_axes(repeated.first_combination, faulty_axis);
+        error.problem = format!("{} (with {context})", error.problem);
+        error
+    }
+
+    /// Lists the values of a combination as `key = value`. Omits `skipped_axis`, and each axis that has
+    /// only one value.
+    fn describe_axes(&self, combination: u64, skipped_axis: Option<usize>) -> String {
+        let values = self.file.value_indices(combination);
+        let mut settings = Vec::new();
         for (index, axis) in self.file.axes.iter().enumerate() {
-            if faulty_axis == Some(index) || axis.keys[0].values.len() <= 1 {
+            if skipped_axis == Some(index) || axis.keys[0].values.len() <= 1 {
                 continue;
             }
             for key in &axis.keys {
-                context.push(format!("{} = {}", key.key, key.values[values[index]].label));
+                settings.push(format!("{} = {}", key.key, key.values[values[index]].label));
             }
         }
-
-        error.problem = format!("{} (with {})", error.problem, context.join(", "));
-        error
+        settings.join(", ")
     }
 
     /// If `error` is located in a value of an axis, returns the indices of that axis and value.
@@ -451,20 +497,7 @@ impl<'f> ErrorList<'f> {
 
         let axis = self.file.keys().find(|axis| axis.key == *key);
         if axis.is_none() && key != POLICY {
-            let keys: Vec<&str> = self
-                .file
-                .keys()
-                .map(|axis| axis.key.as_str())
-                .filter(|key| *key != POLICY)
-                .chain([POLICY])
-                .collect();
-            let error = condition
-                .error(&path, "no axis has this key")
-                .allowed(keys.join(", "));
-            return vec![ConfigError {
-                fix: did_you_mean(key, &keys),
-                ..error
-            }];
+            return vec![self.unknown_key_error(&path, condition)];
         }
 
         let mut labels = axis.map(Change::labels).unwrap_or_default();
@@ -493,6 +526,24 @@ impl<'f> ErrorList<'f> {
             });
         }
         errors
+    }
+
+    /// Returns the error for a condition at `path` whose key is neither an axis nor `policy`.
+    fn unknown_key_error(&self, path: &str, condition: &Change) -> ConfigError {
+        let keys: Vec<&str> = self
+            .file
+            .keys()
+            .map(|axis| axis.key.as_str())
+            .filter(|key| *key != POLICY)
+            .chain([POLICY])
+            .collect();
+        let error = condition
+            .error(path, "no axis has this key")
+            .allowed(keys.join(", "));
+        ConfigError {
+            fix: did_you_mean(&condition.key, &keys),
+            ..error
+        }
     }
 }
 

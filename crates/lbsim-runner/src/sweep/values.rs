@@ -86,6 +86,10 @@ pub fn expand_range(text: &str) -> Option<Result<Vec<String>, String>> {
     Some(list_range(start, end, step))
 }
 
+/// Lists the values from `start` up to and including `end`. `step` is an increment such as `10ms`, a
+/// factor such as `x2`, or empty for steps of 1 between whole numbers.
+///
+/// If both ends are whole numbers without a unit, a factor gives only whole numbers.
 fn list_range(start: Quantity, end: &str, step: &str) -> Result<Vec<String>, String> {
     let Quantity {
         number: first,
@@ -100,42 +104,55 @@ fn list_range(start: Quantity, end: &str, step: &str) -> Result<Vec<String>, Str
     let last = parse(end, "end")?;
     let has_whole_ends = unit == Unit::None && first.fract() == 0.0 && last.fract() == 0.0;
 
-    // Each value is the previous value times `factor`, plus `increment`.
-    let (factor, increment) = match step.strip_prefix('x') {
-        Some(factor) => match factor.parse::<f64>() {
-            Ok(factor) if factor > 1.0 && first > 0.0 => (factor, 0.0),
-            _ => {
-                return Err(
-                    "a logarithmic range needs a start above 0 and a factor above 1".into(),
-                );
-            }
-        },
-        None if step.is_empty() && has_whole_ends => (1.0, 1.0),
+    let step = match step.strip_prefix('x') {
+        Some(factor) => Step::parse_factor(factor, first)?,
+        None if step.is_empty() && has_whole_ends => Step::Add(1.0),
         None if step.is_empty() => return Err("the range needs a step or a factor".into()),
-        None => (1.0, parse(step, "step")?),
+        None => Step::Add(parse(step, "step")?),
     };
-    if last <= first || first * factor + increment <= first {
+    if last <= first || step.advance(first) <= first {
         return Err("the range must ascend, with a step above 0".into());
     }
 
+    let rounds = has_whole_ends && matches!(step, Step::Multiply(_));
     let mut texts = Vec::new();
     let mut exact = first;
     while exact <= last + END_TOLERANCE * (last - first) {
         if texts.len() == MAX_RANGE_VALUES {
             return Err(format!("the range has more than {MAX_RANGE_VALUES} values"));
         }
-        let number = if has_whole_ends && factor > 1.0 {
-            exact.round()
-        } else {
-            exact
-        };
+        let number = if rounds { exact.round() } else { exact };
         texts.push(Quantity { number, unit }.to_text());
-        exact = exact * factor + increment;
+        exact = step.advance(exact);
     }
 
     // Rounding can make neighboring values equal.
     texts.dedup();
     Ok(texts)
+}
+
+/// How a range gets from one value to the next.
+#[derive(Clone, Copy)]
+enum Step {
+    Add(f64),
+    Multiply(f64),
+}
+
+impl Step {
+    /// Parses the factor of a range that starts at `first`.
+    fn parse_factor(text: &str, first: f64) -> Result<Self, String> {
+        match text.parse::<f64>() {
+            Ok(factor) if factor > 1.0 && first > 0.0 => Ok(Self::Multiply(factor)),
+            _ => Err("a logarithmic range needs a start above 0 and a factor above 1".into()),
+        }
+    }
+
+    const fn advance(self, value: f64) -> f64 {
+        match self {
+            Self::Add(increment) => value + increment,
+            Self::Multiply(factor) => value * factor,
+        }
+    }
 }
 
 /// Splits a command-line argument at the commas that are outside brackets and quotes.
