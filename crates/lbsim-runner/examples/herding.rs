@@ -63,6 +63,7 @@ const LEGEND: &str = r##"<g transform="translate(25 358)">
 </svg>
 "##;
 
+/// Simulates the policy of each panel, and writes the animated figure to the file in the argument.
 fn main() -> Result<(), Box<dyn Error>> {
     let path = std::env::args().nth(1).ok_or("usage: herding FILE.svg")?;
     let tour: toml::Table = files::embedded_text("tour.toml").parse()?;
@@ -75,6 +76,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         runs.push(simulate_panel(scenario, policy)?);
     }
 
+    // The panels share one scale, so that their queues can be compared.
     let max_load = runs
         .iter()
         .flat_map(|run| &run.frames)

@@ -46,14 +46,7 @@ impl PeriodicWork {
         let servers = f64::from(scenario.server_count());
         let nodes = f64::from(scenario.nodes.count);
 
-        let checks = match scenario.health.health_checks {
-            Some(checks) if !matches!(checks.next, NextCheck::Reconnect(_)) => {
-                let subset_size = scenario.subset.map_or(u32::MAX, SubsetConfig::size);
-                let servers_per_node = servers.min(subset_size.into());
-                servers_per_node * nodes * length_s / seconds(checks.interval_ns)
-            }
-            _ => 0.0,
-        };
+        let checks = count_health_checks(scenario, length_s);
 
         let interval_s = seconds(scenario.heartbeat.interval_ns);
         let intervals = f64::from(scenario.heartbeat.is_on) * length_s / interval_s;
@@ -98,6 +91,20 @@ impl PeriodicWork {
         }
 
         (total.cost_ns >= MIN_SLOW_NS).then_some(total)
+    }
+}
+
+/// Estimates the periodic health checks that all load balancers send in `length_s` seconds.
+fn count_health_checks(scenario: &Scenario, length_s: f64) -> f64 {
+    let servers = f64::from(scenario.server_count());
+    let nodes = f64::from(scenario.nodes.count);
+    match scenario.health.health_checks {
+        Some(checks) if !matches!(checks.next, NextCheck::Reconnect(_)) => {
+            let subset_size = scenario.subset.map_or(u32::MAX, SubsetConfig::size);
+            let servers_per_node = servers.min(subset_size.into());
+            servers_per_node * nodes * length_s / seconds(checks.interval_ns)
+        }
+        _ => 0.0,
     }
 }
 

@@ -20,53 +20,55 @@ pub(super) struct AxisColumn {
 /// has one type. The values of the keys `servers` and `nodes` always go to `KEY_text`, because the
 /// columns `servers` and `nodes` hold the counts.
 pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
-    let column = |suffix: &str, cell: &dyn Fn(&str) -> String| AxisColumn {
-        name: format!("{key}{suffix}"),
-        cells: texts.iter().map(|text| cell(text)).collect(),
+    let mut columns = if SIZE_KEYS.iter().any(|size| size.name == key) {
+        vec![build_column(format!("{key}_text"), texts, str::to_owned)]
+    } else {
+        split_by_type(key, texts)
     };
 
-    let is_number = |text: &str| text.parse().is_ok_and(f64::is_finite);
-    let numbers: Vec<&str> = texts
-        .iter()
-        .copied()
-        .filter(|text| is_number(text))
-        .collect();
-
-    let mut columns = Vec::new();
-    if SIZE_KEYS.iter().any(|size| size.name == key) {
-        columns.push(column("_text", &str::to_owned));
-    } else if numbers.is_empty() {
-        columns.push(column("", &str::to_owned));
-    } else {
-        let are_whole = numbers.iter().all(|text| text.parse::<i128>().is_ok());
-        columns.push(column("", &|text| {
-            if are_whole && is_number(text) {
-                text.to_owned()
-            } else {
-                float_cell(text.parse().ok())
-            }
-        }));
-        if numbers.len() < texts.len() {
-            columns.push(column("_text", &|text| {
-                if is_number(text) { "" } else { text }.to_owned()
-            }));
-        }
-    }
-
-    let units = unique(
-        texts
-            .iter()
-            .filter_map(|text| quantity(text))
-            .map(|(unit, _)| unit),
-    );
-    for unit in units {
-        columns.push(column(unit, &|text| match quantity(text) {
+    let quantities = texts.iter().filter_map(|text| quantity(text));
+    for unit in unique(quantities.map(|(unit, _)| unit)) {
+        let cell = |text: &str| match quantity(text) {
             Some((other, number)) if other == unit => float_cell(Some(number)),
             _ => String::new(),
-        }));
+        };
+        columns.push(build_column(format!("{key}{unit}"), texts, cell));
+    }
+    columns
+}
+
+/// Returns the column `KEY`, and also `KEY_text` if `texts` mixes plain numbers with other values.
+fn split_by_type(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
+    let is_number = |text: &str| text.parse().is_ok_and(f64::is_finite);
+    let mut numbers = texts.to_vec();
+    numbers.retain(|text| is_number(text));
+    if numbers.is_empty() {
+        return vec![build_column(key.to_owned(), texts, str::to_owned)];
     }
 
+    // If any number has a fraction, all get a decimal point, so that readers infer the right type.
+    let are_whole = numbers.iter().all(|text| text.parse::<i128>().is_ok());
+    let number_cell = |text: &str| {
+        if are_whole && is_number(text) {
+            text.to_owned()
+        } else {
+            float_cell(text.parse().ok())
+        }
+    };
+    let mut columns = vec![build_column(key.to_owned(), texts, number_cell)];
+
+    if numbers.len() < texts.len() {
+        let text_cell = |text: &str| if is_number(text) { "" } else { text }.to_owned();
+        columns.push(build_column(format!("{key}_text"), texts, text_cell));
+    }
     columns
+}
+
+fn build_column(name: String, texts: &[&str], cell: impl Fn(&str) -> String) -> AxisColumn {
+    AxisColumn {
+        name,
+        cells: texts.iter().copied().map(cell).collect(),
+    }
 }
 
 /// Parses a duration, a rate, a percentage or a factor. Returns the suffix of its column and its

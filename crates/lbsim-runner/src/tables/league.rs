@@ -61,6 +61,7 @@ fn write_standings(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
     Ok(())
 }
 
+/// Writes one row per fleet and policy: the policy's score, and how it compares with the others.
 fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
     csv.write_record([
         "fleet",

@@ -377,6 +377,8 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     table.finish()
 }
 
+/// Writes a table with one row per part of a run, such as a server or a period. Only runs with details
+/// have rows, and the columns that the results do not need are left out.
 fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> io::Result<()> {
     let mut runs = Vec::new();
     for (number, point) in results.points.iter().enumerate() {
@@ -397,13 +399,10 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
         }
     }
 
-    // The last name is the server's zone.
-    let name_count = if !parts.has_server_names {
-        0
-    } else if results.uses(Feature::Zones) {
-        SERVER_NAME_KEYS.len()
+    let name_count = if parts.has_server_names {
+        count_server_names(results)
     } else {
-        SERVER_NAME_KEYS.len() - 1
+        0
     };
     let mut names = column_names(&DETAIL_KEYS, &[], &[]);
     names.extend(columns.iter().map(|column| column.name.to_owned()));
@@ -423,6 +422,15 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
     }
 
     table.finish()
+}
+
+/// Returns how many of [`SERVER_NAME_KEYS`] the results need. The last is the server's zone.
+fn count_server_names(results: &Results) -> usize {
+    if results.uses(Feature::Zones) {
+        SERVER_NAME_KEYS.len()
+    } else {
+        SERVER_NAME_KEYS.len() - 1
+    }
 }
 
 /// Returns the names of a server's group and zone. A missing name is empty.
