@@ -57,12 +57,7 @@ impl RequestsPerSecond {
 
     /// Slides a window over the seconds, and records each window that is the busiest so far.
     pub(crate) fn find_peaks(&self) -> Peaks {
-        let length_s = self.0.last().map_or(1, |(second, _)| second + 1);
-        let total: u64 = self.0.iter().map(|(_, count)| count).sum();
-        let window_s = (WINDOW_REQUESTS * length_s)
-            .div_ceil(total.max(1))
-            .min(MAX_WINDOW_S)
-            .min(length_s);
+        let window_s = self.choose_window_s();
 
         let mut records = Vec::new();
         let mut oldest = 0;
@@ -77,6 +72,7 @@ impl RequestsPerSecond {
             }
 
             if records.last().is_none_or(|(_, most)| in_window > *most) {
+                // A window must not start before the trace does.
                 let end_s = (second + 1).max(window_s);
                 records.push((end_s.saturating_mul(SECOND), in_window));
             }
@@ -86,6 +82,17 @@ impl RequestsPerSecond {
             window_ns: window_s * SECOND,
             records,
         }
+    }
+
+    /// Returns the whole seconds in which [`WINDOW_REQUESTS`] arrive on average, but at most
+    /// [`MAX_WINDOW_S`] and the length of the trace.
+    fn choose_window_s(&self) -> u64 {
+        let length_s = self.0.last().map_or(1, |(second, _)| second + 1);
+        let total: u64 = self.0.iter().map(|(_, count)| count).sum();
+        (WINDOW_REQUESTS * length_s)
+            .div_ceil(total.max(1))
+            .min(MAX_WINDOW_S)
+            .min(length_s)
     }
 }
 
