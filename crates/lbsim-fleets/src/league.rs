@@ -183,18 +183,8 @@ impl League {
             }
         }
 
-        // A stable sort by the rank within each list interleaves the two lists.
-        let mut ranked = Vec::new();
-        for mut losses in [slow, failing] {
-            losses.sort_by(|(gap, _), (other_gap, _)| other_gap.total_cmp(gap));
-            for (rank, (_, loss)) in losses.into_iter().enumerate() {
-                ranked.push((rank, loss));
-            }
-        }
-        ranked.sort_by_key(|(rank, _)| *rank);
-
         let mut worst: Vec<Loss<'_>> = Vec::new();
-        for (_, loss) in ranked {
+        for loss in interleave_by_gap([slow, failing]) {
             let is_listed = worst.iter().any(|other| other.seed == loss.seed);
             if !is_listed && worst.len() < WORST_FLEETS {
                 worst.push(loss);
@@ -202,6 +192,20 @@ impl League {
         }
         worst
     }
+}
+
+/// Takes losses from the two `lists` in turn, starting with the largest gap of each list.
+fn interleave_by_gap(lists: [Vec<(f64, Loss<'_>)>; 2]) -> Vec<Loss<'_>> {
+    // A stable sort by the rank within each list interleaves the two lists.
+    let mut ranked = Vec::new();
+    for mut losses in lists {
+        losses.sort_by(|(gap, _), (other_gap, _)| other_gap.total_cmp(gap));
+        for (rank, (_, loss)) in losses.into_iter().enumerate() {
+            ranked.push((rank, loss));
+        }
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, loss)| loss).collect()
 }
 
 #[cfg(test)]
