@@ -106,6 +106,16 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         files.push(format!("{} (access log)", log.display()));
     }
 
+    print_outcome(shared, &command, &files)
+}
+
+/// Prints the report, or only the failures and warnings with `--quiet`. Returns the exit code for the
+/// checks of `[expect]` and the SLO. `files` describes the files that were written.
+fn print_outcome(
+    shared: &SharedArgs,
+    command: &CommandResults<'_>,
+    files: &[String],
+) -> Result<ExitCode, CliError> {
     let failed_checks: Vec<_> = command
         .report
         .assertions
@@ -125,7 +135,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         text.extend(failed_checks.iter().map(|check| describe(check) + "\n"));
         text
     } else {
-        command.format(shared.out.as_deref(), &files)
+        command.format(shared.out.as_deref(), files)
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
 
