@@ -100,7 +100,8 @@ impl Record {
     }
 }
 
-/// Runs `bench-harness instructions`.
+/// Runs `bench-harness instructions`: measures each recorded case again, and fails if a count has risen
+/// beyond its limit. With `--record`, saves the new counts instead of failing.
 pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
     let file = args.against.display();
     let reader =

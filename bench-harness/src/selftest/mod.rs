@@ -142,13 +142,7 @@ fn measure(
         .filter(|&index| results_by_case[index].is_none())
         .collect();
 
-    let bar = if args.quiet {
-        ProgressBar::hidden()
-    } else {
-        ProgressBar::new(cases.len() as u64)
-    };
-    let style = ProgressStyle::with_template("{bar:30} {pos} of {len} cases, {eta} left  {msg}");
-    bar.set_style(style.expect("a template"));
+    let bar = progress_bar(args, cases);
     bar.inc((cases.len() - pending.len()) as u64);
 
     let shared = Mutex::new(results_by_case);
@@ -170,6 +164,18 @@ fn measure(
 
     let results_by_case = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
     Ok(results_by_case.into_iter().flatten().flatten().collect())
+}
+
+/// Returns a bar that counts finished cases. `--quiet` hides it.
+fn progress_bar(args: &SelftestArgs, cases: &[Case]) -> ProgressBar {
+    let bar = if args.quiet {
+        ProgressBar::hidden()
+    } else {
+        ProgressBar::new(cases.len() as u64)
+    };
+    let style = ProgressStyle::with_template("{bar:30} {pos} of {len} cases, {eta} left  {msg}");
+    bar.set_style(style.expect("a template"));
+    bar
 }
 
 /// Reads the results with the label `measured_by` from `file`. Returns one entry per case, which is

@@ -50,6 +50,8 @@ impl<'a> Selftest<'a> {
             conclusive
         };
 
+        // A measurement that misses can pass when it is repeated. More first misses than chance explains
+        // still fail the selftest, so that repeating cannot hide a bias.
         let first_misses = checks
             .iter()
             .filter(|check| check.first == Agreement::Miss)

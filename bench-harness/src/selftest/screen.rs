@@ -32,6 +32,7 @@ pub fn screen(selftest: &Selftest<'_>, only_failures: bool) -> String {
     format!("{table}{}{}", coverage_table(&fleets), summary(selftest))
 }
 
+/// Formats how often each fleet's confidence intervals contain the exact mean and p99 latency.
 fn coverage_table(fleets: &[&Coverage]) -> String {
     if fleets.is_empty() {
         return String::new();
@@ -79,6 +80,7 @@ fn outcome(has_passed: bool) -> String {
     }
 }
 
+/// Formats the expected and simulated values by case. The checks of a case must be adjacent.
 fn table(checks: &[&TargetResult]) -> String {
     let header = [
         "CASE AND METRIC",
@@ -127,6 +129,7 @@ fn status(check: &TargetResult) -> String {
     }
 }
 
+/// Returns the overall result, and how many values were inconclusive, not run, or measured again.
 fn summary(selftest: &Selftest<'_>) -> Facts {
     let Selftest {
         checks, coverage, ..

@@ -6,9 +6,16 @@ use super::template::RunView;
 
 /// Panics if a run of the case `name` violates an invariant.
 pub fn check(name: &str, run: &RunView<'_>) {
-    let RunView { scenario, result } = *run;
     let require = |holds: bool, rule: &str| assert!(holds, "not true in {name}: {rule}");
 
+    check_counts(run, require);
+    check_latencies(run, require);
+    check_busy_times(run, require);
+}
+
+/// Checks that the counts of the load balancers add up to those of the run.
+fn check_counts(run: &RunView<'_>, require: impl Fn(bool, &str)) {
+    let result = run.result;
     let mut total = Counts::default();
     let mut measured = Counts::default();
     for node in &result.nodes {
@@ -20,7 +27,11 @@ pub fn check(name: &str, run: &RunView<'_>) {
         measured == result.measured,
         "load balancers have all measured requests",
     );
+}
 
+/// Checks that the latency histogram and the waiting times agree with the counters.
+fn check_latencies(run: &RunView<'_>, require: impl Fn(bool, &str)) {
+    let result = run.result;
     let responses = result.measured.with_latency();
     require(
         result.latency.count() == responses,
@@ -41,7 +52,11 @@ pub fn check(name: &str, run: &RunView<'_>) {
         (result.waited == 0) == (result.wait_sum_ns == 0),
         "requests that waited have a wait",
     );
+}
 
+/// Checks that the servers were busy long enough for their work, and within their concurrency.
+fn check_busy_times(run: &RunView<'_>, require: impl Fn(bool, &str)) {
+    let RunView { scenario, result } = *run;
     let slots_by_server: Vec<u128> = scenario
         .servers
         .iter()
