@@ -167,6 +167,7 @@ fn send_updates(handle: &ChitchatHandle, members: u16, log: Log) {
 /// Logs the updates of other members when they arrive at this one.
 async fn log_arrivals(handle: &ChitchatHandle, members: u16, log: Log) {
     let observer = member_number(handle.chitchat_id());
+    // For each member, the number of its updates that the observer knows.
     let counts = Mutex::new(vec![0; members.into()]);
     let chitchat = handle.chitchat();
     let listener = chitchat.lock().await.subscribe_event(KEY, move |event| {
@@ -174,6 +175,7 @@ async fn log_arrivals(handle: &ChitchatHandle, members: u16, log: Log) {
         if member == observer {
             return;
         }
+
         let count: usize = event.value.parse().expect("a count");
         let previous = &mut counts.lock().expect("one thread")[usize::from(member)];
         let mut events = log.lock();
@@ -211,6 +213,7 @@ async fn log_removals(handle: &ChitchatHandle, log: Log) {
 }
 
 /// Starts all members within one interval, so that each has its own phase, and lets them join.
+/// Returns their handles in the order of their numbers.
 async fn start_cluster(
     members: u16,
     transport: &dyn Transport,
@@ -222,6 +225,7 @@ async fn start_cluster(
     // In the order of their numbers, the members that stop later would have adjacent phases.
     let mut order: Vec<u16> = (0..members).collect();
     order.shuffle(&mut rand::rng());
+
     let mut handles = Vec::new();
     for (member, phase) in order.into_iter().zip(phases) {
         sleep_until(start + phase).await;
@@ -232,6 +236,7 @@ async fn start_cluster(
         handles.push(handle);
     }
     handles.sort_by_key(|handle| member_number(handle.chitchat_id()));
+
     sleep_until(start + WARMUP).await;
     for handle in &handles {
         let known = handle
@@ -270,6 +275,21 @@ fn percentile_ms(sorted: &[Duration], percent: usize) -> u128 {
     sorted[(sorted.len() * percent).div_ceil(100) - 1].as_millis()
 }
 
+/// Waits until all members hold the updates that were set in `window`, and returns their sorted
+/// convergence times.
+async fn wait_for_convergence(log: &Log, window: &Range<Instant>) -> Result<Vec<Duration>> {
+    loop {
+        if let Some(times) = log.lock().convergence_times(window) {
+            return Ok(times);
+        }
+        ensure!(
+            window.end.elapsed() < TIMEOUT,
+            "an update was not delivered"
+        );
+        sleep(INTERVAL).await;
+    }
+}
+
 /// Runs one cluster, and returns its row. The runtime ends with the run, and all tasks with it.
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn record_run(members: u16, loss: f64) -> Result<String> {
@@ -284,22 +304,16 @@ async fn record_run(members: u16, loss: f64) -> Result<String> {
     let bytes = u32::try_from(delivered_bytes(&channels) - bytes_before)?;
     // The transport does not count lost packets. Their size does not affect their loss.
     let bytes_per_s = f64::from(bytes) / (1.0 - loss) / WINDOW.as_secs_f64();
+
+    // No member has stopped yet, so every removal in the window is a mistake.
     let is_false = |removal: &&Removal| window.contains(&removal.at);
     let false_failures = log.lock().removals.iter().filter(is_false).count();
-    let convergence = loop {
-        if let Some(times) = log.lock().convergence_times(&window) {
-            break times;
-        }
-        ensure!(
-            window.end.elapsed() < TIMEOUT,
-            "an update was not delivered"
-        );
-        sleep(INTERVAL).await;
-    };
+    let convergence = wait_for_convergence(&log, &window).await?;
 
     // Otherwise the stop would always come at the same point of a member's round.
     sleep(random_phase()).await;
-    let stopped = members - members / MEMBERS_PER_STOP..members;
+    let survivors = members - members / MEMBERS_PER_STOP;
+    let stopped = survivors..members;
     let stopped_at = Instant::now();
     stop_members(&handles, &stopped).await?;
     let detection = log.lock().detection_times(&stopped, stopped_at);
