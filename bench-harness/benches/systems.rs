@@ -68,7 +68,7 @@ fn by_servers(
 ) {
     let mut group = curve_group(criterion, name);
     for &policy in policies {
-        for servers in [1_000, 10_000, 100_000] {
+        for servers in [1_000, 10_000] {
             let scenario = endless(Workload::Uniform, servers, 8, policy);
             let id = BenchmarkId::new(policy, servers);
             let rate = units_per_s(&scenario);

@@ -13,10 +13,11 @@ mod table;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use bench_harness::bench_workload::Workload;
 use clap::{Args, value_parser};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use lbsim_runner::digest::{digest, file_digest};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files::{check_replaceable, write_atomically};
@@ -42,6 +43,8 @@ const MIN_REPEATS: u32 = 3;
 const MAX_REPEATS: u32 = 20;
 /// Between those limits, a cell gets as many runs as fit into this many seconds.
 const CELL_BUDGET_S: f64 = 3.0;
+/// The runs per cell with `--quick`. Two are the fewest with which one disturbed run does not count.
+const QUICK_REPEATS: u32 = 2;
 /// A host cannot show a speedup if independent processes gain less than this factor. Two threads reach
 /// as little as about two thirds of the host's limit, which is no gain below this value.
 const MIN_HOST_LIMIT: f64 = 1.5;
@@ -56,13 +59,14 @@ const DEFAULT_MEMORY_MB: u32 = 4_000;
     describe(&quick_grid()),
 ))]
 pub struct ScaleArgs {
-    /// Use a smaller default grid, which takes about three minutes
+    /// Use a smaller default grid and fewer repeats, which takes about a minute
     #[arg(long)]
     quick: bool,
     #[command(flatten)]
     grid: AxisArgs,
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help = format!(
-        "Runs per cell [default: as many as fit into {CELL_BUDGET_S} s, from {MIN_REPEATS} to {MAX_REPEATS}]"
+        "Runs per cell [default: as many as fit into {CELL_BUDGET_S} s, from {MIN_REPEATS} to {MAX_REPEATS}; \
+         {QUICK_REPEATS} with --quick]"
     ))]
     repeats: Option<u32>,
     /// Skip and report cells that need more memory than this, or than 80% of what is available
@@ -71,6 +75,16 @@ pub struct ScaleArgs {
     /// Directory for scale.csv, the figures, machine.json and the journal of finished runs
     #[arg(long, value_name = "DIR", default_value = "out/scalability")]
     out: PathBuf,
+}
+
+impl ScaleArgs {
+    /// Returns the number of runs that every cell gets, or `None` if that depends on the cell's speed.
+    fn fixed_repeats(&self) -> Option<u32> {
+        match self.repeats {
+            None if self.quick => Some(QUICK_REPEATS),
+            repeats => repeats,
+        }
+    }
 }
 
 /// Curves over the servers with 10 nodes, and over the nodes with 1,000 servers. Gossip needs two
@@ -117,6 +131,8 @@ struct Trial {
     /// Whether one process per thread fits in memory, which measuring the host's limit requires.
     fits_side_by_side: bool,
     runs: Vec<Measurement>,
+    /// The wall time of the latest run, including its warm-up. The journal does not store this time.
+    run_time: Option<Duration>,
     /// Why the cell gets no further runs.
     problem: Option<Problem>,
 }
@@ -234,7 +250,7 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     let machine = Machine::detect();
     let store = Store::open(&args.out, &machine)?;
     let mut trials = plan(cells, &store, args)?;
-    measure(&mut trials, &store, args.repeats)?;
+    measure(&mut trials, &store, args.fixed_repeats())?;
 
     write_atomically(&args.out.join(MACHINE), |out| {
         serde_json::to_writer_pretty(&mut *out, &machine)?;
@@ -374,6 +390,7 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
             estimated_bytes,
             fits_side_by_side,
             runs: Vec::new(),
+            run_time: None,
             problem: None,
         };
 
@@ -384,7 +401,7 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
             trial.runs.push(run.clone());
         }
 
-        let needs_runs = trial.runs.len() < trial.wanted_runs(args.repeats);
+        let needs_runs = trial.runs.len() < trial.wanted_runs(args.fixed_repeats());
         if needs_runs && estimated_bytes > limit_bytes {
             trial.problem = Some(Problem::TooLarge { limit_bytes });
         }
@@ -403,23 +420,56 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
     Ok(trials)
 }
 
+/// Estimates how long the missing runs will take, or returns `None` if no run has been timed yet.
+/// A cell without a timed run is assumed to take the mean time of the other cells.
+fn estimate_time_left(trials: &[Trial], repeats: Option<u32>) -> Option<Duration> {
+    let run_times: Vec<Duration> = trials.iter().filter_map(|trial| trial.run_time).collect();
+    let total_time: Duration = run_times.iter().sum();
+    let mean_time = total_time.checked_div(run_times.len() as u32)?;
+
+    let mut time_left = Duration::ZERO;
+    for trial in trials.iter().filter(|trial| trial.problem.is_none()) {
+        let missing_runs = trial.wanted_runs(repeats).saturating_sub(trial.runs.len());
+        time_left += trial.run_time.unwrap_or(mean_time) * missing_runs as u32;
+    }
+    Some(time_left)
+}
+
+/// Returns the end of a progress line, such as `, about 40 seconds left`. It is empty without an estimate.
+fn describe_time_left(trials: &[Trial], repeats: Option<u32>) -> String {
+    match estimate_time_left(trials, repeats) {
+        Some(time) => format!(", about {} left", HumanDuration(time)),
+        None => String::new(),
+    }
+}
+
 /// Executes the missing runs, with a line for each round and a progress bar on standard error.
+/// Both show the time until the last round ends.
 fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<(), Failure> {
     let rounds = repeats.unwrap_or(MAX_REPEATS) as usize;
     for round in 1..=rounds {
-        let is_due = |trial: &&mut Trial| trial.is_due(round, rounds, repeats);
-        let due: Vec<&mut Trial> = trials.iter_mut().filter(is_due).collect();
+        let due: Vec<usize> = (0..trials.len())
+            .filter(|&index| trials[index].is_due(round, rounds, repeats))
+            .collect();
         if due.is_empty() {
             continue;
         }
-        let runs = due.len() as u64;
-        eprintln!("Round {round} of {rounds}: {}", pluralize(runs, "run"));
-        let style = ProgressStyle::with_template("{bar:30} {pos} of {len}  {msg}");
-        let bar = ProgressBar::new(runs).with_style(style.expect("a template"));
-        for trial in due {
+
+        let runs = pluralize(due.len() as u64, "run");
+        let time_left = describe_time_left(trials, repeats);
+        eprintln!("Round {round} of {rounds}: {runs}{time_left}");
+        let style = ProgressStyle::with_template("{bar:30} {pos} of {len}{prefix}  {wide_msg}");
+        let bar = ProgressBar::new(due.len() as u64).with_style(style.expect("a template"));
+
+        for index in due {
+            bar.set_prefix(describe_time_left(trials, repeats));
+            let trial = &mut trials[index];
             bar.set_message(trial.cell.to_string());
+
+            let started = bar.elapsed();
             match trial.measure() {
                 Ok(run) => {
+                    trial.run_time = Some(bar.elapsed().saturating_sub(started));
                     store.journal.append(&store.next_key(trial), &run)?;
                     trial.runs.push(run);
                 }
@@ -461,6 +511,7 @@ mod tests {
             estimated_bytes: 5_000_000,
             fits_side_by_side: true,
             runs: ns_per_request.iter().map(run).collect(),
+            run_time: None,
             problem: None,
         }
     }
@@ -488,10 +539,40 @@ mod tests {
         assert!(text.contains("cannot show a speedup in 1 of 2 cells"));
     }
 
+    fn parse(command_line: &str) -> ScaleArgs {
+        let command = ScaleArgs::augment_args(clap::Command::new("scale"));
+        let matches = command.get_matches_from(command_line.split(' '));
+        ScaleArgs::from_arg_matches(&matches).unwrap()
+    }
+
+    #[test]
+    fn quick_means_two_runs_per_cell_unless_repeats_are_given() {
+        assert_eq!(parse("scale").fixed_repeats(), None);
+        assert_eq!(parse("scale --quick").fixed_repeats(), Some(2));
+        assert_eq!(parse("scale --quick --repeats 5").fixed_repeats(), Some(5));
+    }
+
+    #[test]
+    fn the_time_left_counts_the_missing_runs_of_each_cell() {
+        let mut trials = [
+            trial(10, 1, &[1.0; 2]),
+            trial(20, 1, &[1.0]),
+            trial(30, 1, &[]),
+            trial(40, 1, &[]),
+        ];
+        trials[3].problem = Some(Problem::TooLarge { limit_bytes: 0 });
+        assert_eq!(estimate_time_left(&trials, Some(3)), None);
+
+        trials[0].run_time = Some(Duration::from_secs(1));
+        trials[1].run_time = Some(Duration::from_secs(7));
+        // One run of 1 s, two runs of 7 s, and three runs of the mean time, 4 s.
+        let expected = Duration::from_secs(27);
+        assert_eq!(estimate_time_left(&trials, Some(3)), Some(expected));
+    }
+
     #[test]
     fn the_quick_grid_is_a_part_of_the_full_grid() {
-        let command = ScaleArgs::augment_args(clap::Command::new("scale"));
-        let args = ScaleArgs::from_arg_matches(&command.get_matches_from(["scale"])).unwrap();
+        let args = parse("scale");
         let quick = args.grid.cells(&quick_grid()).unwrap();
         let full = args.grid.cells(&full_grid()).unwrap();
         assert!(quick.len() < full.len() && quick.iter().all(|cell| full.contains(cell)));

@@ -79,6 +79,7 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
         2,
         "{stderr}"
     );
+    assert!(stderr.contains(" runs, about "), "no time left: {stderr}");
     for text in ["two_choices", "by_servers.svg", "Skipped 4 cells"] {
         assert!(stdout.contains(text), "{stdout}");
     }
