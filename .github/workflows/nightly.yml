@@ -17,7 +17,7 @@ jobs:
     # The same image as in ci.yml, for the same version of HAProxy.
     container:
       image: rust:1.95-bookworm
-      # The steps `traffic`, `slurm` and `parallel` create namespaces.
+      # The steps `traffic`, `slurm`, `parallel` and `dask` create namespaces.
       options: --privileged
     timeout-minutes: 180
     steps:
