@@ -42,6 +42,7 @@ const EXTERNAL: &[&str] = &[
     "cache.toml",
     "classes.toml",
     "gate.toml",
+    "mixed.toml",
     "my-fleet.toml",
     "my-sweep.toml",
     "proxies.toml",
@@ -53,6 +54,7 @@ const EXTERNAL: &[&str] = &[
     // Files of other projects.
     "doc/configuration.txt",
     "log-format.md",
+    "scheduler.json",
 ];
 
 /// Documents of which only the links are checked. The policy reference cites the source files of other

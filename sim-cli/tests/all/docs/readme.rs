@@ -45,6 +45,8 @@ fn shorten(arguments: &str, sandbox: &Sandbox) -> Option<String> {
         }
         ["sweep", input, ..] if sandbox.path(input).is_dir() => Some(arguments.to_owned()),
 
+        // The README's scalability curve has 36 points. `cargo xtask fleet-size` runs it in full.
+        ["sweep", "--policy", ..] => Some(format!("check {}", words[1..].join(" "))),
         // Even short runs of 10,000 servers take longer than all other commands together.
         ["sweep", "--servers", servers, ..] if servers.contains("10000") => {
             Some(arguments.replacen("sweep", "check", 1))
@@ -94,7 +96,7 @@ fn the_options_of_each_question_in_the_readme_take_effect() {
     let questions: Vec<&str> = commands
         .filter_map(|line| Some(&line[line.find("sweep --servers")?..]))
         .collect();
-    assert_eq!(questions.len(), 5);
+    assert_eq!(questions.len(), 3);
     sample(questions, 3).par_iter().for_each(|question| {
         let screen = Sandbox::with_files(&[]).stdout(&format!("{question} {FEWER_REQUESTS}"));
         assert!(

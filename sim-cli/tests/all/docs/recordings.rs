@@ -186,16 +186,6 @@ fn the_docs_quote_the_recordings() {
         let is_too_short = point["too_short"] == "true";
         ms(number(&point, "latency_ms_p99")) + if is_too_short { " ~" } else { "" }
     };
-    let one_worker = |variant| p99("capacity-limit", [variant, "servers.0.concurrency=1"]);
-    let readme = [
-        quickstart("policy=lowest_latency", "latency_ms_p99"),
-        quickstart("policy=round_robin", "latency_ms_p99"),
-        quickstart("policy=adaptive", "latency_ms_p99"),
-        one_worker("variant=adaptive, servers queue"),
-        one_worker("variant=adaptive, servers reject"),
-        one_worker("variant=central table"),
-    ];
-    assert_quotes("README.md", &readme);
     let lower_bound = quickstart("policy=adaptive", "lower_bound_ms_p99");
     assert_quotes("docs/tutorial/first-sweep.md", &[lower_bound]);
     let adaptive = [
@@ -239,10 +229,6 @@ fn the_docs_quote_the_default_policy_in_each_design() {
         format!("{subsets:.0} ms with subsets"),
     ];
     assert_quotes("docs/explanation/consistency.md", &statements);
-    assert_quotes(
-        "README.md",
-        &[format!("from {broadcast:.0} to {gossip:.0} ms")],
-    );
 }
 
 #[test]
