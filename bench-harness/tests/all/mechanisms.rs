@@ -64,7 +64,8 @@ impl Comparison {
     /// Returns whether chance explains the difference of the means. There are too few real runs to
     /// estimate their variance, so it is taken to be that of the simulated ones.
     fn agrees(&self) -> bool {
-        let (real_runs, runs) = (self.real.len() as f64, self.simulated.len() as f64);
+        let real_runs = self.real.len() as f64;
+        let runs = self.simulated.len() as f64;
         let center = mean(&self.simulated);
         let deviations = self.simulated.iter().map(|value| value - center);
         let variance = deviations.map(|gap| gap * gap).sum::<f64>() / (runs - 1.0);
@@ -75,7 +76,8 @@ impl Comparison {
     /// Formats the real and the simulated mean, in bold if they disagree.
     fn format_means(&self) -> String {
         let bold = if self.agrees() { "" } else { "**" };
-        let (real, simulated) = (count(mean(&self.real)), count(mean(&self.simulated)));
+        let real = count(mean(&self.real));
+        let simulated = count(mean(&self.simulated));
         format!("{bold}{real} ({simulated}){bold}")
     }
 

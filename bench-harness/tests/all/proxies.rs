@@ -137,7 +137,8 @@ fn error_rates_match_real_proxies() {
         return;
     }
     for run in runs.iter().filter(|run| !is_shown(&run.real)) {
-        let (label, cell) = (run.real.label(), run.to_cell());
+        let label = run.real.label();
+        let cell = run.to_cell();
         assert!(run.agrees(), "{label} has {cell}, so the page must show it");
     }
     check_table("proxies", &format_summary(&runs));

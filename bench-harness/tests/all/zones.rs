@@ -215,7 +215,8 @@ fn shares_of_zones_and_priorities_match_real_envoy() {
     };
     let differing: Vec<String> = cells.par_iter().filter_map(compare).collect();
     if simulates_all_runs() {
-        let (agreeing, all) = (cells.len() - differing.len(), cells.len());
+        let agreeing = cells.len() - differing.len();
+        let all = cells.len();
         let claim = format!("{agreeing} of {all} configurations agree");
         assert_quoted(&claim, &[PAGE]);
     }

@@ -43,10 +43,8 @@ fn only_a_lost_run_is_repeated() {
     let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("whole --threads 1");
     let whole = sandbox.results("whole");
-    let (path, lines) = (
-        &files(&sandbox.path("whole/journal"))[0],
-        sandbox.journal("whole"),
-    );
+    let path = &files(&sandbox.path("whole/journal"))[0];
+    let lines = sandbox.journal("whole");
     let lost = lines
         .iter()
         .rposition(|line| line.contains("\"outcome\""))
@@ -100,7 +98,9 @@ fn tables_agree_with_each_other() {
     let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("out");
     let table = |name: &str| sandbox.table(&format!("out/{name}"));
-    let (runs, points, paired) = (table("runs.csv"), table("points.csv"), table("paired.csv"));
+    let runs = table("runs.csv");
+    let points = table("points.csv");
+    let paired = table("paired.csv");
     assert_eq!((runs.len(), points.len(), paired.len()), (18, 6, 4));
     let number = |text: &str| -> f64 { text.parse().unwrap_or_else(|_| panic!("`{text}`")) };
     let mean = |point: &str| {

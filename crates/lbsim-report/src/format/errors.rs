@@ -163,7 +163,8 @@ mod tests {
                  workload.arrivals.poisson.rate = '1/s'\n\
                  servers = [{{ count = 4, concurrency = 2, service_time.constant.mean = '1ms' }}]"
             );
-            let (file, errors) = (("x.toml".as_ref(), &*text), errors(&text));
+            let file = ("x.toml".as_ref(), &*text);
+            let errors = errors(&text);
             let terminal = crate::format::style::plain(&render_all(file, file, &errors));
             let json = document(file, file, &errors).to_string();
             assert!(terminal.contains(&format!("2 | {line}")), "{terminal}");

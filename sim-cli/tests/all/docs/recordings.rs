@@ -114,10 +114,8 @@ fn check_recording(name: &str, recording: &Recording) -> Result<(), String> {
     let arguments = recording.command.trim_start_matches("lbsim ");
     sandbox.run_quietly(&format!("{arguments} --out out"));
     for file in &recording.files {
-        let (recorded, simulated) = (
-            recorded_rows(name, file),
-            sandbox.table(&format!("out/{file}")),
-        );
+        let recorded = recorded_rows(name, file);
+        let simulated = sandbox.table(&format!("out/{file}"));
         check_length(file, &recorded, simulated.len())?;
         for (index, (recorded, simulated)) in recorded.iter().zip(&simulated).enumerate() {
             check_row(file, index, recorded, simulated)?;
@@ -233,7 +231,8 @@ fn the_docs_quote_the_default_policy_in_each_design() {
 
 #[test]
 fn the_bottlenecks_follow_from_the_recording() {
-    let (request_us, message_us) = (30.0, 5.0);
+    let request_us = 30.0;
+    let message_us = 5.0;
     let herd_ms = |design, nodes| {
         let values = ["policy=lowest_latency", design, nodes, "servers=1000"];
         recorded("scale", &values, "latency_ms_p99")
@@ -242,7 +241,8 @@ fn the_bottlenecks_follow_from_the_recording() {
         let values = ["policy=adaptive", design, "servers=10000"];
         recorded("scale", &values, metric)
     };
-    let (broadcast, gossip) = ("design=broadcast", "design=gossip");
+    let broadcast = "design=broadcast";
+    let gossip = "design=gossip";
     let gossip_share = |metric| largest(gossip, metric) / largest(broadcast, metric);
     let cores = |design, metric| largest(design, metric) * message_us / 1e6;
     let heartbeat_cores = cores(broadcast, "max_node_messages_per_s");

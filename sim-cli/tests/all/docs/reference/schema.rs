@@ -16,7 +16,8 @@ pub fn text() -> String {
 /// Returns a function that validates the text of a scenario file against the schema.
 fn validator() -> impl Fn(&str) -> Result<(), String> {
     const URL: &str = "file:///scenario.schema.json";
-    let (mut schemas, mut compiler) = (Schemas::new(), Compiler::new());
+    let mut schemas = Schemas::new();
+    let mut compiler = Compiler::new();
     let schema: Value = serde_json::from_str(&text()).expect("the schema is JSON");
     compiler
         .add_resource(URL, schema)
