@@ -134,7 +134,7 @@ fn a_sample_of_each_recording_is_what_this_engine_gives() {
         .collect();
     assert!(
         stale.is_empty(),
-        "If the change is intended, run `cargo xtask record`.\n{}",
+        "If the change is intended, run `python3 data/results/record.py NAME` and `cargo xtask figures`.\n{}",
         stale.join("\n")
     );
 }
