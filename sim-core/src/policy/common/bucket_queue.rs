@@ -104,7 +104,8 @@ impl BucketQueue {
 
     /// Takes `member` out of the list of its bucket. If that leaves the bucket empty, removes the
     /// bucket too, unless it is the bucket `next_head` that the member is about to join.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call adds 1% to a request")]
+    #[inline(always)]
     fn leave_bucket(&mut self, member: Member, next_head: u32) {
         self.link(member.before, member.after);
 
