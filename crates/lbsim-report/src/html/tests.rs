@@ -112,7 +112,7 @@ fn the_headers_name_the_first_row_and_explain_the_view_age() {
     results.extra_metrics = vec![MetricId::ViewAgeMsP50.metric()];
     let page = render_main(&Report::new(&results));
     for part in [
-        "difference <small>in view age</small> <small>from v<",
+        "difference <small>in median view age</small> <small>from v<",
         "view age <small>age of",
         ">mean latency<",
     ] {
