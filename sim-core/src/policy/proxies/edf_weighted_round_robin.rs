@@ -358,6 +358,7 @@ mod tests {
         /// Compares with an unsorted list while weights change and servers, often many, become
         /// ineligible.
         #[test]
+        #[cfg_attr(unoptimized, ignore = "slow")]
         fn the_earliest_deadline_is_selected(
             mut weights in proptest::collection::vec(
                 prop_oneof![Just(1.0), Just(2.0), Just(5.0), Just(0.3)], 1..40),
