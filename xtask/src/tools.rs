@@ -1,4 +1,4 @@
-//! Installs the programs that steps need, below `target/tools` wherever that is possible.
+//! Finds the programs that steps need, and installs them below `target/tools` wherever that is possible.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -44,15 +44,6 @@ const CONDA_PREFIX: &str = "target/tools/conda";
 const PYTHON_PREFIX: &str = "target/tools/python";
 
 impl Source {
-    const fn destination(self) -> &'static str {
-        match self {
-            Self::RustupComponent | Self::RustupTarget => "into the Rust toolchain",
-            Self::CondaForge => "from conda-forge into target/tools (needs micromamba)",
-            Self::PyPi => "from PyPI into target/tools",
-            Self::Debian => "from Debian, system-wide (needs root)",
-        }
-    }
-
     /// Returns the shell command that installs the space-separated `packages`.
     fn install_command(self, packages: &str) -> String {
         match self {
@@ -118,12 +109,11 @@ pub fn is_installed(tool: &str) -> bool {
     }
 }
 
-/// Lists the tools that are missing, then installs them.
-///
-/// A failed installation is reported and is not an error: the steps that need the tool are skipped.
-pub fn install_missing<'t>(tools: impl Iterator<Item = &'t String>) {
+/// Returns the shell commands that install `tools`, one for each source. A tool without a known source
+/// is left out.
+pub fn install_commands<'t>(tools: impl Iterator<Item = &'t str>) -> Vec<String> {
     let mut missing: BTreeMap<Source, Vec<&str>> = BTreeMap::new();
-    for tool in tools.filter(|tool| !is_installed(tool)) {
+    for tool in tools {
         let Some((source, package)) = source_and_package(tool) else {
             continue;
         };
@@ -132,20 +122,21 @@ pub fn install_missing<'t>(tools: impl Iterator<Item = &'t String>) {
             packages.push(package);
         }
     }
-    if missing.is_empty() {
-        return;
-    }
 
-    println!("These tools are missing and will be installed:");
-    for (source, packages) in &missing {
-        println!("  {}: {}", source.destination(), packages.join(", "));
-    }
+    missing
+        .iter()
+        .map(|(source, packages)| source.install_command(&packages.join(" ")))
+        .collect()
+}
 
-    for (source, packages) in &missing {
-        let command = source.install_command(&packages.join(" "));
+/// Runs the shell commands from [`install_commands`].
+///
+/// A failed installation is reported and is not an error: the steps that need the tool are skipped.
+pub fn install(commands: &[String]) {
+    for command in commands {
         println!("$ {command}");
         let status = Command::new("sh")
-            .args(["-c", &command])
+            .args(["-c", command])
             .current_dir(workspace_root())
             .status();
         if !status.is_ok_and(|status| status.success()) {

@@ -47,10 +47,6 @@ fn an_increase_in_instructions_fails_the_check() {
             "{workload:?}"
         );
     }
-    assert!(
-        !committed.contains(" through "),
-        "record again without RUSTC_WORKSPACE_WRAPPER, which adds instructions"
-    );
     assert_eq!(check(&committed, "").0, Some(77), "valgrind is missing");
 
     let valgrind = directory.path().join("valgrind");

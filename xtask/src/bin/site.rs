@@ -155,11 +155,7 @@ fn fetch_decompressor(target: &Path, site: &Path) -> Result<()> {
 fn run(folder: &Path, command: &str) -> Result<()> {
     let mut words = command.split(' ');
     let mut program = Command::new(words.next().expect("a program"));
-    // .ci/run sets Clippy as the compiler wrapper, but the WebAssembly build is not linted.
-    program
-        .args(words)
-        .current_dir(folder)
-        .env_remove("RUSTC_WORKSPACE_WRAPPER");
+    program.args(words).current_dir(folder);
     match program.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{command}: {status}").into()),
