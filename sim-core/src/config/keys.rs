@@ -99,6 +99,7 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
         } else if !error.origin.is_option() && keys.iter().any(is_top_level) {
             misplaced.push(key.to_owned());
             error.allowed = None;
+            error.quick_fixes.clear();
             error.fix = Some(format!(
                 "`{key}` is a top-level key; move it above the first [section]"
             ));
