@@ -62,7 +62,7 @@ impl ServerGroup {
     }
 
     /// Returns the mean service time at speed 1 over all request `kinds`.
-    fn mean_work_ns(&self, kinds: &[RequestKind]) -> f64 {
+    pub fn mean_work_ns(&self, kinds: &[RequestKind]) -> f64 {
         requests::mean_ns(kinds, self.service_time.mean_ns())
     }
 
