@@ -59,7 +59,7 @@ fn short_forms_are_valid() {
         "on_no_server = 'queue'",
         "nodes = { count = { a = 1, b = 2 }, traffic = [1, 2, 0.5] }",
         "workload.arrivals.trace = { service_time = 6, key = 'off' }",
-        "expect = { 'random.ok' = '> 1', export.error_rate = '< 0.1' }",
+        "expect = { 'random.ok' = '> 1', export.error_rate = '< 10%' }",
         "faults = [{ add = { count = 1, service_time.constant.mean = '1ms' } }]",
     ] {
         assert_eq!(validate(text), Ok(()), "{text}");
