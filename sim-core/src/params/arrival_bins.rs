@@ -45,8 +45,8 @@ pub(crate) struct ArrivalBins {
     pub(crate) min_baseline_ns: Nanos,
     /// Whether the run measures a baseline, or is compared with one.
     pub(crate) baseline: BaselineRole,
-    /// Whether any clients wait for a response before they send their next request.
-    pub(crate) has_closed_loop: bool,
+    /// Whether most requests come from clients that wait for a response before they send the next.
+    pub(crate) is_closed_loop: bool,
     /// The start of the first fault that can meet requests in flight, or `Nanos::MAX`.
     first_fault_ns: Nanos,
     /// The stalls, in the order of their starts.
@@ -161,9 +161,9 @@ impl ArrivalBins {
             limits: scenario.measured_limits.clone(),
             min_baseline_ns: scenario.unqueued_p99_ns().unwrap_or(0),
             baseline: BaselineRole::None,
-            has_closed_loop: scenario
-                .closed_loops()
-                .any(|closed_loop| closed_loop.is_some()),
+            is_closed_loop: scenario
+                .open_loop_per_s()
+                .is_some_and(|rate| rate <= scenario.closed_loop_per_s()),
             first_fault_ns,
             stalls: stalls_of(events),
             overdue_ns: scenario.in_flight_ns(),
