@@ -8,6 +8,7 @@
 pub mod columns;
 pub mod control_traffic;
 pub(crate) mod custom;
+pub mod event_counts;
 pub mod events;
 pub mod incident;
 mod lower_bound;

@@ -4,6 +4,7 @@ use bevy_ecs::prelude::Resource;
 
 use super::traffic::Traffic;
 use crate::config::{Arrivals, Scenario};
+use crate::metrics::run_result::TracedWork;
 use crate::model::arrivals::{TraceRecord, TraceSource};
 use crate::params::RunParams;
 use crate::util::error::UserError;
@@ -47,6 +48,8 @@ pub(crate) struct TraceFeed {
     /// The number of records before `next`.
     count: u64,
     error: Option<RunError>,
+    /// The service times of the records in the measurement window.
+    pub(crate) measured_work: TracedWork,
 }
 
 impl TraceFeed {
@@ -77,6 +80,7 @@ impl TraceFeed {
             && (record.at_ns < end_ns || self.count < batch_end)
         {
             traffic[params.traced_node(self.count, &record) as usize].feed(record);
+            self.measured_work.add(&record, params.window());
             self.count += 1;
             self.read();
         }

@@ -161,9 +161,7 @@ impl ArrivalBins {
             limits: scenario.measured_limits.clone(),
             min_baseline_ns: scenario.unqueued_p99_ns().unwrap_or(0),
             baseline: BaselineRole::None,
-            is_closed_loop: scenario
-                .open_loop_per_s()
-                .is_some_and(|rate| rate <= scenario.closed_loop_per_s()),
+            is_closed_loop: scenario.is_mostly_closed_loop(),
             first_fault_ns,
             stalls: stalls_of(events),
             overdue_ns: scenario.in_flight_ns(),

@@ -9,9 +9,7 @@ use sim_core::util::format::shell_quote;
 
 use super::commands::{argument, describe};
 use super::labels;
-use crate::analysis::experiments::{
-    Effect, Explanation, Group, Intervention, MIN_GAIN, Score, Trial,
-};
+use crate::analysis::experiments::{Effect, Explanation, Group, MIN_GAIN, Score, Trial};
 use crate::analysis::report::Report;
 use crate::format::facts::Facts;
 use crate::format::number::{self, EstimateParts, percentage};
@@ -22,6 +20,7 @@ use crate::format::{command_lines, metrics, style};
 /// gap after the name.
 const GROUP_WIDTH: usize = 12;
 
+const REFERENCE: &str = "Reference";
 const MIXED: &str = "Mixed";
 const NO_CLEAR_GAIN: &str = "No clear gain";
 const WORSE: &str = "Worse";
@@ -48,10 +47,7 @@ impl Layout {
 
     /// Returns whether a table with this layout has a row for `trial`.
     pub const fn lists(self, trial: &Trial) -> bool {
-        // Removing a fault shows how much of the problem that fault causes, which is worth knowing
-        // even if it causes none.
-        let is_notable = !matches!(trial.effect, Effect::NoClearGain | Effect::Worse)
-            || matches!(trial.experiment.change, Intervention::WithoutFault { .. });
+        let is_notable = !matches!(trial.effect, Effect::NoClearGain | Effect::Worse);
         match self {
             Self::Brief | Self::Page => is_notable,
             Self::Verbose => true,
@@ -219,6 +215,7 @@ pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
 /// Returns the prefix of a row in the HTML report.
 fn name_effect(effect: Effect) -> String {
     match effect {
+        Effect::Reference => REFERENCE.to_owned(),
         Effect::Helps => style::pass("Helps"),
         Effect::MoreErrors | Effect::FewerErrors => MIXED.to_owned(),
         Effect::NoClearGain => NO_CLEAR_GAIN.to_owned(),
@@ -229,6 +226,7 @@ fn name_effect(effect: Effect) -> String {
 /// Returns the name of the group of table rows in which `trial` is listed.
 const fn section(trial: &Trial) -> &'static str {
     match (trial.effect, trial.experiment.group) {
+        (Effect::Reference, _) => REFERENCE,
         (Effect::MoreErrors | Effect::FewerErrors, _) => MIXED,
         (Effect::NoClearGain, _) => "Others",
         (Effect::Worse, _) => WORSE,

@@ -4,7 +4,7 @@ use lbsim_runner::files;
 use lbsim_runner::slo::SloVerdict;
 use serde::Serialize;
 
-use super::tables::{describe_limit, style_verdict};
+use super::tables::{describe_limit, name_limits, style_verdict};
 use super::{common, labels, periods};
 use crate::analysis::comparison::{CapacityAxis, Limit, RangeEnd};
 use crate::analysis::report::Report;
@@ -153,7 +153,8 @@ const fn describe_range_end(axis: CapacityAxis, end: RangeEnd) -> &'static str {
 /// Returns the sentence that the screen labels "Result", such as "The default SLO is met."
 ///
 /// In a sweep over loads or fleet sizes, the sentence names the highest load or the smallest fleet
-/// that meets the SLO. Returns `None` if the points disagree, or if the tables already say it.
+/// that meets the SLO. Otherwise, it gives the worst verdict. Returns `None` if the rows of such a sweep
+/// disagree, or if nothing in the report depends on the SLO.
 pub(super) fn describe_common_result(report: &Report) -> Option<String> {
     if let (Some(capacity), Some(axis)) = (&report.capacity, &report.grid.columns) {
         let limit = common(
@@ -168,13 +169,57 @@ pub(super) fn describe_common_result(report: &Report) -> Option<String> {
             style::heading(limit)
         ));
     }
-    if report.is_judged() || !report.depends_on_slo() || report.rows[0].runs == 0 {
+
+    let rows = &report.rows;
+    if !report.depends_on_slo() || rows[0].runs == 0 {
         return None;
     }
-    // The tables omit the verdicts only if every point meets the default SLO.
-    let met = style_verdict(SloVerdict::Met);
-    Some(match report.rows.len() {
-        1 => format!("The default SLO is {met}."),
-        _ => format!("The default SLO is {met} in every case."),
-    })
+
+    let is_default = rows.iter().all(|row| row.stated_slo().is_empty());
+    let subject = if is_default {
+        "The default SLO"
+    } else {
+        "The SLO"
+    };
+    let worst = rows.iter().map(|row| row.slo.verdict).max()?;
+    let limits = match worst {
+        SloVerdict::Met => String::new(),
+        _ => name_limits(rows.iter().flat_map(|row| row.limits_with(worst))),
+    };
+    let cases = match rows.iter().filter(|row| row.slo.verdict == worst).count() {
+        _ if rows.len() == 1 => String::new(),
+        count if count == rows.len() => " in every case".to_owned(),
+        count => format!(" in {count} of {} cases", rows.len()),
+    };
+    Some(format!(
+        "{subject} is {}{cases}{limits}.",
+        style_verdict(worst)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use sim_core::metrics::MetricId;
+
+    use super::*;
+    use crate::analysis::test_points::{point, results};
+
+    #[test]
+    fn the_result_gives_the_worst_verdict_and_its_limits() {
+        for (error_rates, expected) in [
+            (&[0.0][..], "The SLO is met."),
+            (&[0.3], "The SLO is missed (error rate)."),
+            (
+                &[0.3, 0.0],
+                "The SLO is missed in 1 of 2 cases (error rate).",
+            ),
+            (&[0.3, 0.3], "The SLO is missed in every case (error rate)."),
+        ] {
+            let points = error_rates
+                .iter()
+                .map(|&rate| point("slo.error_rate = '<= 1%'", &[(MetricId::ErrorRate, rate)]));
+            let result = describe_common_result(&crate::analyze(&results(points.collect())));
+            assert_eq!(style::plain(&result.expect(expected)), expected);
+        }
+    }
 }

@@ -196,15 +196,12 @@ fn an_incident_puts_the_verdict_at_the_top_even_if_no_column_shows_the_downtime(
 }
 
 #[test]
-fn the_command_of_a_gate_is_run() {
-    let slo = "slo.latency_ms_p99 = '<= 100'";
-    for (changes, axis, expected) in [
-        (slo, None, "lbsim run"),
-        (slo, Some("seed"), "lbsim sweep"),
-        ("", None, "lbsim sweep"),
-    ] {
-        let mut report = Report::new(&results(vec![point(changes, &[])]));
-        report.axes.extend(axis.map(str::to_owned));
-        assert_eq!(command_words(&report, None)[0], expected);
+fn the_command_has_the_recorded_verb_whatever_the_slo_is() {
+    for changes in ["slo.latency_ms_p99 = '<= 100'", ""] {
+        for (verb, expected) in [(Verb::Run, "lbsim run"), (Verb::Sweep, "lbsim sweep")] {
+            let mut report = Report::new(&results(vec![point(changes, &[])]));
+            report.inputs.verb = verb;
+            assert_eq!(command_words(&report, None)[..2], [expected, "fleet"]);
+        }
     }
 }

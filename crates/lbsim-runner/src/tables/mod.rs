@@ -32,7 +32,7 @@ use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use self::axes::AxisColumn;
-use crate::censor::Censor;
+use crate::censor::{Censor, can_be_censored};
 use crate::results::Results;
 
 /// The latency quantiles that `quantiles.csv` lists for each point. They get denser toward the
@@ -226,7 +226,7 @@ pub fn column_names(
 ) -> Vec<String> {
     let mut names: Vec<String> = keys.iter().map(|key| key.name.to_owned()).collect();
     for metric in metrics {
-        let censored = metric.id.can_be_censored().then_some(&CENSORED_SUFFIX);
+        let censored = can_be_censored(metric.id).then_some(&CENSORED_SUFFIX);
         let is_median = metric.id == MetricId::DowntimeS && suffixes == POINT_SUFFIXES;
         let suffixes = if is_median {
             &DOWNTIME_SUFFIXES
@@ -300,7 +300,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 let value = values.and_then(|values| index?.estimate_of_run(values));
                 let mean = value.map(|value| value.mean);
                 cells.push(number_cell(mean, metric.is_integer));
-                if metric.id.can_be_censored() {
+                if can_be_censored(metric.id) {
                     let is_censored =
                         value.is_some_and(|value| censor.read(metric, value).is_censored());
                     cells.push(is_censored.to_string());
@@ -367,7 +367,7 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
 
             cells.extend(interval_cells(interval));
             cells.push(float_cell(variance_reduction));
-            if metric.id.can_be_censored() {
+            if can_be_censored(metric.id) {
                 cells.push(is_censored.to_string());
             }
         }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_report::analysis::report::Level;
-use lbsim_report::analysis::{assertions, verdict};
+use lbsim_report::analysis::verdict;
 use lbsim_report::describe::assertions::describe;
 use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
@@ -16,6 +16,7 @@ use lbsim_report::exit_codes::{EXIT_TEMPORARY, test_exit_code};
 use lbsim_report::format::join_with_and;
 use lbsim_runner::files;
 use lbsim_runner::journal::Retention;
+use lbsim_runner::results::Verb;
 use lbsim_runner::results_dir::{self, Access};
 use lbsim_runner::simulate::Shard;
 use sim_core::UserError;
@@ -81,6 +82,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     let shared = &args.shared;
     let mut planned = args.load(custom)?;
     planned.plan.retention = Retention::WhileReused;
+    planned.plan.inputs.verb = Verb::Run;
 
     if let Some(log) = &args.log {
         files::check_replaceable(log, request_log::HEADER)?;
@@ -91,10 +93,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     };
 
     let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
-    let mut command = CommandResults::new(shared, planned, &runs)?;
-    if assertions::apply_to(&command.results.inputs) {
-        command.report.assertions = assertions::evaluate(&command.results);
-    }
+    let command = CommandResults::new(shared, planned, &runs)?;
 
     let mut files = Vec::new();
     if let Some(out) = &shared.out {

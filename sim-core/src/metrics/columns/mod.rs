@@ -9,6 +9,7 @@ mod events;
 mod feature;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod load;
 mod percentile;
 mod runs;
 pub mod tables;
@@ -69,6 +70,20 @@ const fn key(name: &'static str, meaning: &'static str) -> KeyColumn {
     KeyColumn { name, meaning }
 }
 
+/// How the runs of a point combine into one value of a metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Combination {
+    /// The mean of the runs' values.
+    Mean,
+    /// This percentile of the durations of all runs together. The mean of the runs' percentiles would
+    /// be too low.
+    Pooled(Distribution, Percentile),
+    /// The highest of the runs' values.
+    Maximum,
+    /// The median of the runs' values.
+    Median,
+}
+
 /// A metric of a whole run, which is a column of `runs.csv`.
 #[derive(Clone, Copy, Debug)]
 pub struct Metric {
@@ -106,6 +121,11 @@ impl Metric {
     /// Returns whether the values are fractions, which are shown as percentages.
     pub fn is_fraction(&self) -> bool {
         self.unit == MetricId::ErrorRate.metric().unit
+    }
+
+    /// Returns whether the values are quotients without a unit that can exceed 1.
+    pub fn is_ratio(&self) -> bool {
+        self.unit == MetricId::OfferedLoad.metric().unit
     }
 
     /// Returns the name of the extension that reports the metric, or `None` if it is built in.
@@ -228,22 +248,6 @@ impl MetricId {
         }
     }
 
-    /// Returns whether the end of a run can cut off the value, so that a longer run would give a worse one.
-    pub fn can_be_censored(self) -> bool {
-        self.error_rate_of_latency().is_some()
-            || self.needs_steady_state()
-            || self.counts_errors()
-            || matches!(self, Self::SuccessRate | Self::DowntimeS)
-    }
-
-    /// Returns whether this is the number or the share of the requests that fail up to the end of a run.
-    pub const fn counts_errors(self) -> bool {
-        matches!(
-            self,
-            Self::Errors | Self::ErrorRate | Self::AfterwardErrorRate
-        )
-    }
-
     /// Returns the quantile of a metric that is a percentile, such as 0.99 for any p99.
     pub fn quantile(self) -> Option<f64> {
         self.percentile().map(|(_, rank)| rank.quantile())
@@ -259,51 +263,10 @@ impl MetricId {
 
     /// Returns the distribution and the rank of a percentile, or `None` for any other metric.
     pub(crate) const fn percentile(self) -> Option<(Distribution, Percentile)> {
-        let (distribution, ppm) = match self {
-            Self::LatencyMsAt(rank) => (Distribution::Latency, rank.ppm),
-            Self::LatencyMsP50 => (Distribution::Latency, 500_000),
-            Self::LatencyMsP90 => (Distribution::Latency, 900_000),
-            Self::LatencyMsP99 => (Distribution::Latency, 990_000),
-            Self::LatencyMsP999 => (Distribution::Latency, 999_000),
-            Self::LatencyMsP9999 => (Distribution::Latency, 999_900),
-            Self::ViewAgeMsP50 => (Distribution::ViewAge, 500_000),
-            Self::ViewAgeMsP99 => (Distribution::ViewAge, 990_000),
-            Self::ConvergenceMsP50 => (Distribution::Convergence, 500_000),
-            Self::ConvergenceMsP99 => (Distribution::Convergence, 990_000),
-            Self::DetectionMsP99 => (Distribution::Detection, 990_000),
-            Self::DuringLatencyMsP99 => (Distribution::During, 990_000),
-            Self::AfterwardLatencyMsP99 => (Distribution::Afterward, 990_000),
-            Self::BaselineLatencyMsP99 => (Distribution::Baseline, 990_000),
-            Self::DiscoveryMsP99 => (Distribution::Discovery, 990_000),
-            _ => return None,
-        };
-        Some((distribution, Percentile { ppm }))
-    }
-
-    /// Returns whether the metric is the highest of the values that a run observes over time.
-    pub(crate) const fn is_maximum(self) -> bool {
-        matches!(
-            self,
-            Self::LatencyMsMax
-                | Self::ViewDivergenceMax
-                | Self::ConvergenceMsMax
-                | Self::DetectionMsMax
-                | Self::DiscoveryMsMax
-                | Self::MembersKnownMsMax
-                | Self::FirstSuspicionMsMax
-        )
-    }
-
-    /// Returns whether the value depends on the length of a run that has no steady state.
-    pub fn needs_steady_state(self) -> bool {
-        self.is_latency()
-            || matches!(
-                self,
-                Self::AfterwardLatencyMsP99
-                    | Self::ZoneLatencyMsMax
-                    | Self::WaitMsMean
-                    | Self::BalancerWaitMsMean
-            )
+        match self.combination() {
+            Combination::Pooled(distribution, rank) => Some((distribution, rank)),
+            Combination::Mean | Combination::Maximum | Combination::Median => None,
+        }
     }
 
     /// Refers to this metric in the request kind named `scope`.
@@ -429,12 +392,14 @@ pub struct PartColumn {
 /// Declares [`MetricId`] and [`METRICS`].
 ///
 /// The input starts with the names by which the expressions refer to the scenario and the result.
-/// Each entry is a doc comment followed by `"name" => Id: "unit", better [Feature] = expression;`.
+/// Each entry is a doc comment followed by `"name" => Id: "unit", Combination, better [Feature] = expression;`.
+/// The [`Combination`] `Pooled` takes a [`Distribution`] and a quantile in parts per million.
 /// The optional `better` is `less` or `more`. The [`Feature`] is optional too.
 macro_rules! metrics {
     (
         ($scenario:ident, $result:ident)
-        $($(#[doc = $meaning:literal])+ $name:literal => $id:ident: $unit:literal $(, $better:ident)? $([$feature:ident])? = $get:expr;)+
+        $($(#[doc = $meaning:literal])+ $name:literal => $id:ident: $unit:literal,
+            $combination:ident $(($distribution:ident, $ppm:literal))? $(, $better:ident)? $([$feature:ident])? = $get:expr;)+
     ) => {
         /// Identifies a metric of a whole run.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -447,6 +412,17 @@ macro_rules! metrics {
         }
 
         impl MetricId {
+            /// Returns how the values of several runs combine.
+            #[allow(clippy::match_same_arms, reason = "each metric declares its own")]
+            pub(crate) const fn combination(self) -> Combination {
+                match self {
+                    $(Self::$id => Combination::$combination
+                        $((Distribution::$distribution, Percentile { ppm: $ppm }))?,)+
+                    Self::LatencyMsAt(rank) => Combination::Pooled(Distribution::Latency, rank),
+                    Self::Custom(_) => Combination::Mean,
+                }
+            }
+
             /// Returns the index in [`METRICS`], or `None` if the metric is not there.
             pub(crate) const fn index(self) -> Option<usize> {
                 enum Position { $($id),+ }

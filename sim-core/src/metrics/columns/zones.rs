@@ -3,6 +3,7 @@
 use super::mean_ms;
 use crate::config::Scenario;
 use crate::metrics::run_result::{RunResult, utilization};
+use crate::model::failure::RequestOutcome;
 
 /// The metrics of one zone in one run.
 #[derive(Clone, Debug, Default)]
@@ -11,6 +12,8 @@ pub struct ZoneMetrics {
     pub utilization: Option<f64>,
     /// Mean latency of the requests that entered through the zone's load balancers.
     pub latency_ms_mean: Option<f64>,
+    /// Number of those requests that were still in flight when the run ended.
+    pub in_flight: u64,
 }
 
 /// Computes the metrics of each zone, in the order of [`Scenario::zone_names`].
@@ -27,15 +30,18 @@ pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneMetrics> {
     for name in names {
         let mut latency_sum_ns = 0;
         let mut requests = 0;
+        let mut in_flight = 0;
         for node in in_zone(name, &result.nodes, &node_zones) {
             latency_sum_ns += node.latency_sum_ns;
             requests += node.measured.with_latency();
+            in_flight += node.measured.count(RequestOutcome::InFlight);
         }
 
         let servers = in_zone(name, &result.servers, &server_zones);
         metrics.push(ZoneMetrics {
             utilization: utilization(servers),
             latency_ms_mean: mean_ms(latency_sum_ns, requests),
+            in_flight,
         });
     }
     metrics

@@ -1,0 +1,100 @@
+//! Compares the demand of the arriving requests with the capacity of the servers.
+//!
+//! Neither side uses the service times of the completed attempts, because those depend on which servers
+//! the policy has selected and on which attempts were canceled.
+
+use super::{ratio, servers, window_bins, window_ns};
+use crate::config::{Scenario, ServerGroup};
+use crate::metrics::run_result::{RunResult, SeriesBin};
+use crate::util::time::{Nanos, seconds};
+
+/// While workers are free, an excess of arrivals of up to this many standard deviations counts as noise.
+const NOISE_DEVIATIONS: f64 = 3.0;
+
+/// Returns the mean service time at speed 1 that the measured requests ask of a server in `group`.
+fn measure_work_ns(scenario: &Scenario, result: &RunResult, group: &ServerGroup) -> f64 {
+    if let Some(traced_ns) = ratio(result.traced_work.sum_ns, result.traced_work.requests) {
+        return traced_ns.max(1.0);
+    }
+
+    let default_ns = group.service_time.mean_ns();
+    let mut work_ns = default_ns;
+    for (kind, counts) in scenario.requests.iter().zip(&result.kinds) {
+        let share = ratio(counts.measured.arrived, result.measured.arrived).unwrap_or(0.0);
+        work_ns += share * (kind.service_time.mean_ns() - default_ns);
+    }
+    work_ns
+}
+
+/// Returns the mean cost of the measured requests, as a multiple of the cost that
+/// [`SeriesBin::capacity_per_s`] assumes. Cache misses, the mix of request classes and the service
+/// times of a trace make the two differ.
+fn measure_relative_cost(scenario: &Scenario, result: &RunResult) -> f64 {
+    let hits = servers(result, |server| server.cache_hits);
+    let lookups = servers(result, |server| server.cache_requested);
+    let miss_ratio = ratio(lookups - hits, lookups).unwrap_or(0.0);
+
+    let mut assumed_per_s = 0.0;
+    let mut actual_per_s = 0.0;
+    for (ids, group) in scenario.groups_by_id() {
+        let members = &result.servers[ids.start as usize..ids.end as usize];
+        if members.iter().all(|server| server.picks == 0) {
+            continue;
+        }
+
+        // More work per request has the same effect as a lower speed.
+        let mut actual = group.clone();
+        actual.speed *=
+            group.mean_work_ns(&scenario.requests) / measure_work_ns(scenario, result, group);
+
+        let count = members.len() as f64;
+        assumed_per_s += count * group.capacity(&scenario.requests, 0.0).per_s();
+        actual_per_s += count * actual.capacity(&scenario.requests, miss_ratio).per_s();
+    }
+    ratio(assumed_per_s, actual_per_s).unwrap_or(1.0)
+}
+
+/// Computes the metric `offered_load`. Returns `None` if no server was available in the window.
+pub(super) fn offered_load(scenario: &Scenario, result: &RunResult) -> Option<f64> {
+    let window = scenario.window();
+    let interval_ns = scenario.engine.sample_interval_ns;
+
+    let mut possible_requests = 0.0;
+    let mut at_start_per_s = result.series.first()?.capacity_per_s();
+    for (index, bin) in (0..).zip(&result.series) {
+        let start_ns = window.start.max(index * interval_ns);
+        let end_ns = window.end.min((index + 1) * interval_ns);
+
+        // The capacity is sampled at the end of each interval, and may have changed at any time in it.
+        let mean_per_s = at_start_per_s.midpoint(bin.capacity_per_s());
+        possible_requests += mean_per_s * seconds(end_ns.saturating_sub(start_ns));
+        at_start_per_s = bin.capacity_per_s();
+    }
+
+    let demand = result.measured.arrived as f64 * measure_relative_cost(scenario, result);
+    ratio(demand, possible_requests)
+}
+
+/// Computes the metric `overloaded_s`.
+pub(super) fn overloaded_s(scenario: &Scenario, result: &RunResult) -> f64 {
+    let relative_cost = measure_relative_cost(scenario, result);
+    let interval_ns = scenario.engine.sample_interval_ns;
+
+    let mut overloaded_ns: Nanos = 0;
+    for bin in window_bins(scenario, result) {
+        let possible_requests = bin.capacity_per_s() * seconds(interval_ns) / relative_cost;
+        if bin.counts.arrived as f64 > possible_requests + allowed_excess(bin) {
+            overloaded_ns += interval_ns;
+        }
+    }
+    seconds(overloaded_ns.min(window_ns(scenario)))
+}
+
+/// Returns the number of arrivals beyond the capacity that count as noise in `bin`.
+fn allowed_excess(bin: &SeriesBin) -> f64 {
+    let is_full = bin.active + bin.waiting + bin.queued >= bin.slots;
+    if is_full {
+        return 0.0;
+    }
+    NOISE_DEVIATIONS * (bin.counts.arrived as f64).sqrt()
+}
