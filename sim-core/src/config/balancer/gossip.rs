@@ -8,7 +8,7 @@ settings! {
     /// Timing and content of the gossip between load balancers.
     pub struct GossipConfig {
         /// Mean time between the gossip rounds of one load balancer. There is no gossip without a
-        /// `[gossip]` table.
+        /// `[gossip]` table. Use `design = "gossip"`, or the heartbeats are still broadcast.
         "interval" => interval_ns: Nanos = 200 * MILLISECOND,
             Assumed(&[(Counter::Gossip, Times(0.25))], INTERVAL);
         /// Random variation of the interval. Each gap is interval x U(1 - jitter, 1 + jitter).

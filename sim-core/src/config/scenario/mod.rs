@@ -100,7 +100,8 @@ settings! {
         /// Periodic load reports from servers to load balancers. With `off`, a load balancer knows
         /// only the load that it sends itself.
         "heartbeat" => heartbeat: HeartbeatConfig = HeartbeatConfig::default(), Heartbeats, "on";
-        /// Gossip between load balancers.
+        /// Gossip between load balancers. It leaves `heartbeat.fanout` as it is, so every load balancer
+        /// still receives every heartbeat by default. `design = "gossip"` sets both.
         "gossip" => gossip: Option<GossipConfig> = None, or_off(Table);
         /// Restricts each load balancer to a subset of the servers. Subsets change as soon as a server is
         /// added or removed, whereas a real system would first have to learn of the change.
