@@ -51,8 +51,8 @@ settings! {
         /// 27 s or a million requests, but at least for twice its delays and 200 mean service times, or
         /// 110 in a large fleet without faults. The delays are the sum of the times for failure detection,
         /// failover, a timeout and a first ejection, where these apply. After a temporary fault, it also
-        /// leaves twice the time that the queues may need to empty. A trace that does not loop lasts as
-        /// long as its file.
+        /// leaves twice the time that the queues may need to empty, or that a server needs to get its
+        /// full traffic again. A trace that does not loop lasts as long as its file.
         "duration" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME, "from the faults and delays";
         /// Initial period whose requests are simulated but not measured. The default is the longest of
         /// 3 s, 20 mean service times and one heartbeat interval. If a million requests arrive sooner,
