@@ -16,7 +16,7 @@ pub(crate) struct DecayingMean {
 impl DecayingMean {
     /// Returns the weight that the current value keeps at `at_ns`. It is 1 before the first sample
     /// and up to the time of the latest.
-    fn weight_at(&self, at_ns: Nanos, tau_ns: Nanos) -> f64 {
+    pub(crate) fn weight_at(&self, at_ns: Nanos, tau_ns: Nanos) -> f64 {
         match self.updated_ns {
             Some(updated_ns) if updated_ns < at_ns => {
                 libm::exp(-((at_ns - updated_ns) as f64) / tau_ns as f64)
