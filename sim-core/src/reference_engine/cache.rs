@@ -45,7 +45,7 @@ impl<'a> Server<'a> {
     pub(crate) fn look_up(&mut self, attempt: &Attempt, at_ns: Nanos) -> Option<Nanos> {
         let config = self.cache_params()?;
         let key = attempt.work.key();
-        let seed = self.params.cache_seed(self.id);
+        let seed = self.params.server_seed(self.id);
         if self.cache.expiry_ns(key, at_ns).is_none()
             && !self.cache.was_emptied
             && let Some(expiry_ns) = config

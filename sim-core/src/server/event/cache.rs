@@ -39,7 +39,7 @@ impl EventServer {
         let Some(initial) = config.initial.as_ref().filter(|_| !self.was_cache_emptied) else {
             return false;
         };
-        let seed = cx.params.cache_seed(ServerId(self.id));
+        let seed = cx.params.server_seed(ServerId(self.id));
         let Some(expiry_ns) = initial.expiry_ns(work.key(), seed, cx.at_ns) else {
             return false;
         };

@@ -32,11 +32,6 @@ impl Pause {
         }
         delay_ns.is_some()
     }
-
-    /// Returns whether the server is paused at `at_ns` and has been for at least `timeout_ns`.
-    pub(super) const fn outlasts(&self, timeout_ns: Nanos, at_ns: Nanos) -> bool {
-        self.span_ns.start + timeout_ns <= at_ns && at_ns < self.span_ns.end
-    }
 }
 
 impl EventServer {
@@ -60,6 +55,14 @@ impl EventServer {
         }
     }
 
+    /// Returns whether a `pause` fault or a random pause has lasted for `length_ns` by `at_ns`. The work
+    /// clock must be at `at_ns`.
+    pub(super) fn has_been_paused_for(&self, length_ns: Nanos, at_ns: Nanos) -> bool {
+        let random_ns = self.work_clock.as_ref().map(|clock| clock.pause_ns());
+        let mut spans_ns = random_ns.iter().chain([&self.pause.span_ns]);
+        spans_ns.any(|span_ns| span_ns.start + length_ns <= at_ns && at_ns < span_ns.end)
+    }
+
     /// Returns whether the process is up and not paused. The work clock must be at `at_ns`.
     pub(super) fn is_running(&self, at_ns: Nanos) -> bool {
         self.is_up() && self.resumes_ns() <= at_ns
@@ -69,7 +72,7 @@ impl EventServer {
     /// the past if the server is running.
     pub(in crate::server) fn resumes_ns(&self) -> Nanos {
         let work_clock = self.work_clock.as_ref();
-        let random_end_ns = work_clock.map_or(0, |work_clock| work_clock.resumes_ns());
+        let random_end_ns = work_clock.map_or(0, |work_clock| work_clock.pause_ns().end);
         random_end_ns.max(self.pause.span_ns.end)
     }
 }
