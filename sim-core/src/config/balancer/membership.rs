@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use crate::config::{FaultKind, Scenario};
 use crate::settings::prelude::*;
 use crate::util::time::{Nanos, SECOND};
 
@@ -28,7 +29,7 @@ settings! {
         /// is.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
         /// Load balancers that a starting one contacts to join. If all of them are down, the
-        /// cluster can form in separate parts.
+        /// cluster can form in separate parts. If all default seeds join later, the next three replace them.
         "seeds" => seeds: Range<u32> = 0..DEFAULT_SEEDS_END,
             CustomType {
                 unit: "ids",
@@ -71,6 +72,27 @@ impl MembershipConfig {
         let message = ErrorMessage::new("includes load balancers that do not exist")
             .allowed(format!("IDs within 0..{nodes}"));
         checker.check(seeds.end <= nodes, "seeds", &["nodes.count"], message);
+    }
+}
+
+impl Scenario {
+    /// Moves the default seeds to the first load balancers that exist at time 0, if all of those seeds
+    /// join later. The scenario must be valid.
+    pub(crate) fn replace_absent_seeds(&mut self) {
+        let mut absent = Vec::new();
+        for (index, fault) in self.faults.iter().enumerate() {
+            if matches!(fault.kind, FaultKind::NodeJoin { .. }) {
+                absent.extend(fault.target_ids(self, index));
+            }
+        }
+
+        let nodes = self.nodes.count;
+        if let Some(MembershipConfig { seeds, .. }) = &mut self.membership
+            && let Some(first) = (0..nodes).find(|id| !absent.iter().any(|ids| ids.contains(id)))
+            && first >= seeds.end
+        {
+            *seeds = first..nodes.min(first + seeds.end);
+        }
     }
 }
 
