@@ -15,7 +15,7 @@ impl EventServer {
             return 0;
         };
         let work = job.dispatch.work();
-        let is_hit = self.cache.contains(work.key(), cx.at_ns)
+        let is_hit = self.process.cache.contains(work.key(), cx.at_ns)
             || self.restore_initial_entry(cx, config, work);
         if cx.params.window().contains(&cx.at_ns) {
             self.result.cache_requested += 1;
@@ -36,7 +36,11 @@ impl EventServer {
         config: &CacheParams,
         work: Work,
     ) -> bool {
-        let Some(initial) = config.initial.as_ref().filter(|_| !self.was_cache_emptied) else {
+        let Some(initial) = config
+            .initial
+            .as_ref()
+            .filter(|_| !self.process.was_cache_emptied)
+        else {
             return false;
         };
         let seed = cx.params.server_seed(ServerId(self.id));
@@ -47,14 +51,15 @@ impl EventServer {
             ttl_ns: Some(expiry_ns - cx.at_ns),
             ..config.limits
         };
-        self.cache.insert(&limits, work.key(), cx.at_ns);
+        self.process.cache.insert(&limits, work.key(), cx.at_ns);
         true
     }
 
     /// Caches the key of a completed request.
     pub(super) fn update_cache(&mut self, cx: &Context<'_>, job: &Job) {
         if let Some(config) = cx.cache() {
-            self.cache
+            self.process
+                .cache
                 .insert(&config.limits, job.dispatch.work().key(), cx.at_ns);
         }
     }

@@ -44,6 +44,7 @@ impl EventServer {
             return false;
         };
         let sheds = self
+            .process
             .codel
             .should_shed(codel, cx.at_ns, cx.at_ns - job.arrived_ns);
         if sheds {
