@@ -41,8 +41,8 @@ pub(crate) struct ArrivalBins {
     pub(crate) incident: Option<Incident>,
     /// See [`Scenario::measured_limits`].
     pub(crate) limits: Vec<SloLimit>,
-    /// The lowest baseline for the default limit on the p99. See [`Scenario::unqueued_p99_ns`].
-    pub(crate) min_baseline_ns: Nanos,
+    /// The scenario, whose [`Scenario::unqueued_p99_ns`] is the lowest baseline for the default limit on the p99.
+    pub(crate) scenario: Scenario,
     /// Whether the run measures a baseline, or is compared with one.
     pub(crate) baseline: BaselineRole,
     /// Whether most requests come from clients that wait for a response before they send the next.
@@ -86,7 +86,7 @@ impl ArrivalBins {
             BaselineRole::CompareWith(baseline) => {
                 if let Some(median_ns) = baseline.median_p99_ns() {
                     // The p99 of a period with few requests is often too low, so it can only raise the limit.
-                    let lowest_ns = default_limit_ns(median_ns.max(self.min_baseline_ns));
+                    let lowest_ns = default_limit_ns(median_ns.max(baseline.unqueued_p99_ns));
                     self.set_default_limit(lowest_ns, |edge| {
                         default_limit_ns(baseline.p99_ns[edge])
                     });
@@ -159,7 +159,7 @@ impl ArrivalBins {
             period_starts_ns,
             incident,
             limits: scenario.measured_limits.clone(),
-            min_baseline_ns: scenario.unqueued_p99_ns().unwrap_or(0),
+            scenario: scenario.clone(),
             baseline: BaselineRole::None,
             is_closed_loop: scenario.is_mostly_closed_loop(),
             first_fault_ns,
