@@ -29,7 +29,8 @@ settings! {
         /// is.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
         /// Load balancers that a starting one contacts to join. If all of them are down, the
-        /// cluster can form in separate parts. If all default seeds join later, the next three replace them.
+        /// cluster can form in separate parts. If all default seeds join later than another load
+        /// balancer, that load balancer and the next two replace them.
         "seeds" => seeds: Range<u32> = 0..DEFAULT_SEEDS_END,
             CustomType {
                 unit: "ids",
@@ -76,19 +77,21 @@ impl MembershipConfig {
 }
 
 impl Scenario {
-    /// Moves the default seeds to the first load balancers that exist at time 0, if all of those seeds
-    /// join later. The scenario must be valid.
+    /// Moves the default seeds to the load balancer that starts first, if all of those seeds join later.
+    /// The scenario must be valid.
     pub(crate) fn replace_absent_seeds(&mut self) {
-        let mut absent = Vec::new();
+        let nodes = self.nodes.count;
+        let mut starts_ns = vec![0; nodes as usize];
         for (index, fault) in self.faults.iter().enumerate() {
             if matches!(fault.kind, FaultKind::NodeJoin { .. }) {
-                absent.extend(fault.target_ids(self, index));
+                for node in fault.target_ids(self, index).into_iter().flatten() {
+                    starts_ns[node as usize] = fault.at_ns;
+                }
             }
         }
 
-        let nodes = self.nodes.count;
         if let Some(MembershipConfig { seeds, .. }) = &mut self.membership
-            && let Some(first) = (0..nodes).find(|id| !absent.iter().any(|ids| ids.contains(id)))
+            && let Some(first) = (0..nodes).min_by_key(|&node| starts_ns[node as usize])
             && first >= seeds.end
         {
             *seeds = first..nodes.min(first + seeds.end);
