@@ -1,0 +1,74 @@
+//! Checks that a limit out of reach changes nothing. The check needs no expected value, so it shares no
+//! assumption with the engine. The runs are generated from `healing.toml`, and `LBSIM_CASE` selects seeds.
+
+use rayon::prelude::*;
+
+use super::healing::{generate, parse, seeds};
+use super::{is_campaign, is_sampled, run};
+use crate::config::Scenario;
+
+/// The window includes the faults. The drain is fixed, because its default follows the timeouts.
+const TIMES: &str = "warmup = 0s\nduration = 40s\ndrain = 20s";
+/// `cargo test` runs this many seeds, which are those of the crashes and the hangs.
+const SAMPLED_SEEDS: usize = 6;
+
+/// Lists the limits that `scenario` lacks, each with a value that no run reaches.
+///
+/// `servers.N.limit` is missing because it replaces the reported capacity, and `sticky.life` and
+/// `sticky.idle` because they draw the ages of the initial sessions.
+fn list_limits(scenario: &Scenario) -> Vec<&'static str> {
+    let health = &scenario.health;
+    let attempts = &scenario.workload.attempts;
+    let retries = &attempts.retries;
+    #[rustfmt::skip]
+    let limits = [
+        ("max_requests = 1000000", health.max_requests.is_none()),
+        ("max_connections = 1000000", health.max_connections.is_none()),
+        ("workload.timeout = 1h", attempts.timeout_ns.is_none()),
+        ("workload.retries.attempt_timeout = 1h", retries.attempt_timeout_ns.is_none()),
+        ("workload.retries.connect_timeout = 1h", retries.connect_timeout_ns.is_none()),
+        ("workload.hedge.after = 1h", attempts.hedge.is_none()),
+        ("servers.0.liveness = { interval = '1s', fall = 1000 }", scenario.servers[0].behavior.liveness.is_none()),
+        ("servers.0.crash.above = 1000000", true),
+        ("servers.0.shed.queue_timeout = 1h", true),
+        // No message is delayed for this long. Unlike the default, it expires within the run.
+        ("discovery.tombstone_ttl = 10s", true),
+    ];
+    let lacking = limits.into_iter().filter(|(_, is_lacking)| *is_lacking);
+    lacking.map(|(limit, _)| limit).collect()
+}
+
+/// Returns a message if the limits change the requests of the run with this `seed`.
+fn find_effect(seed: u64) -> Option<String> {
+    let (keys, [scenario, _]) = generate(seed, |_| false);
+    let with_limits = |limits: &str| parse(&format!("{keys}\n{TIMES}\n{limits}"));
+    let observe = |limits: &str| {
+        let result = run(&with_limits(limits).expect(limits));
+        let picks: Vec<u64> = result.servers.iter().map(|server| server.picks).collect();
+        (result.measured, result.latency_sum_ns, picks)
+    };
+
+    let mut limits = list_limits(&scenario);
+    limits.retain(|limit| with_limits(limit).is_some());
+    assert!(!limits.is_empty(), "no limit is valid with {keys}");
+
+    let expected = observe("");
+    let actual = observe(&limits.join("\n"));
+    if actual == expected {
+        return None;
+    }
+    limits.retain(|limit| observe(limit) != expected);
+    Some(format!(
+        "seed {seed}: {limits:?} give {actual:?}, not {expected:?}\n{keys}"
+    ))
+}
+
+#[test]
+fn a_limit_out_of_reach_changes_nothing() {
+    let mut seeds = seeds(if is_campaign() { 20 } else { 1 });
+    if is_sampled() {
+        seeds.truncate(SAMPLED_SEEDS);
+    }
+    let messages: Vec<String> = seeds.into_par_iter().filter_map(find_effect).collect();
+    assert!(messages.is_empty(), "{}", messages.join("\n\n"));
+}
