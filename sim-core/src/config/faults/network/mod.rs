@@ -108,17 +108,21 @@ impl NetworkFault {
     /// `scenario`. `index` is the fault's position in the scenario.
     pub fn has_effect(&self, scenario: &Scenario, index: usize) -> bool {
         let [local, remote] = self.sides(scenario, index);
-        let from_servers = !local.servers.is_empty() && !remote.nodes.is_empty();
-        let from_nodes = !local.nodes.is_empty() && !remote.servers.is_empty();
+        let from_servers = local.serves(&remote);
+        let from_nodes = remote.serves(&local);
         let has_heartbeat_path = if scenario.has_registry() {
             remote.has_registry
         } else {
             let cuts_polls = scenario.heartbeat.is_polled() && self.is_cut();
             from_servers || from_nodes && (!self.one_way || cuts_polls)
         };
-        let affects_checks =
-            self.affects(Channel::HealthChecks) && scenario.health.health_checks.is_some();
-        (from_servers || from_nodes) && (self.affects(Channel::Requests) || affects_checks)
+        let [check_local, check_remote] = self.check_sides(scenario, index);
+        let affects_checks = self.affects(Channel::HealthChecks)
+            && scenario.health.health_checks.is_some()
+            && (check_local.serves(&check_remote) || check_remote.serves(&check_local));
+
+        (from_servers || from_nodes) && self.affects(Channel::Requests)
+            || affects_checks
             || has_heartbeat_path && self.affects(Channel::Heartbeats) && scenario.heartbeat.is_on
             || self.peers(scenario, index).is_some() && scenario.has_peer_messages()
     }
@@ -150,14 +154,31 @@ impl NetworkFault {
         [local, remote]
     }
 
+    /// Like [`Self::sides`], but for health checks.
+    ///
+    /// A kubelet probes a server on the server's own host, and reports to the control plane, which is
+    /// on the side of the registry. Only the servers that are cut off from that side are then affected,
+    /// unless the fault names the health checks as its traffic.
+    pub(super) fn check_sides(&self, scenario: &Scenario, index: usize) -> [Hosts; 2] {
+        let [mut local, remote] = self.sides(scenario, index);
+        let system = scenario.policy.system();
+        let has_kubelet = system.is_some_and(|(system, _)| system.kubelet_runs_checks);
+        if has_kubelet && self.channel != Channel::HealthChecks {
+            local.nodes.clear();
+            if !remote.has_registry {
+                local.servers.clear();
+            }
+        }
+        [local, remote]
+    }
+
     /// Returns the load balancers and the servers between which messages are affected.
     pub(super) fn ends(&self, scenario: &Scenario, index: usize) -> [Vec<Range<u32>>; 2] {
         let [local, remote] = self.sides(scenario, index);
         let mut nodes = Vec::new();
         let mut servers = Vec::new();
         for (one, other) in [(&remote, &local), (&local, &remote)] {
-            if self.channel != Channel::Gossip && !one.nodes.is_empty() && !other.servers.is_empty()
-            {
+            if self.channel != Channel::Gossip && other.serves(one) {
                 nodes.extend_from_slice(&one.nodes);
                 servers.extend_from_slice(&other.servers);
             }
@@ -181,6 +202,11 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
+    /// Returns whether this side includes a server, and the `other` side a load balancer.
+    const fn serves(&self, other: &Self) -> bool {
+        !self.servers.is_empty() && !other.nodes.is_empty()
+    }
+
     fn has(&self, host: Host) -> bool {
         match host {
             Host::Node(REGISTRY_ID) => self.has_registry,
@@ -282,13 +308,18 @@ pub(crate) struct Links(pub(super) Vec<LinkFault>);
 pub(super) struct LinkFault {
     pub(super) keys: NetworkFault,
     pub(super) sides: [Hosts; 2],
+    /// See [`NetworkFault::check_sides`].
+    pub(super) check_sides: [Hosts; 2],
     pub(super) span_ns: Range<Nanos>,
 }
 
 impl LinkFault {
     /// Returns whether the fault acts on `channel` at `at_ns`, in a direction for which `sends` holds.
     fn acts(&self, channel: Channel, at_ns: Nanos, sends: impl Fn(&Hosts, &Hosts) -> bool) -> bool {
-        let [local, remote] = &self.sides;
+        let [local, remote] = match channel {
+            Channel::HealthChecks => &self.check_sides,
+            _ => &self.sides,
+        };
         self.span_ns.contains(&at_ns)
             && self.keys.affects(channel)
             && (sends(local, remote) || !self.keys.one_way && sends(remote, local))

@@ -3,6 +3,7 @@
 use super::Channel::{Gossip, HealthChecks, Heartbeats, Requests};
 use super::*;
 use crate::config::FaultKind;
+use crate::messages::Status;
 use crate::params::RunParams;
 use crate::tests::base_scenario_with;
 use crate::util::time::{MILLISECOND, SECOND};
@@ -132,5 +133,70 @@ fn a_fault_has_an_effect_only_if_the_design_sends_its_messages() {
                 "{fault}; {design}"
             );
         }
+    }
+}
+
+#[test]
+fn a_kubelet_notices_only_that_its_server_is_cut_off_from_everything() {
+    // Whether the checks fail for node 0 and server 1, and for node 1 and server 0.
+    for (fault, by_proxy, by_kubelet) in [
+        ("nodes = '0..1'", [true, false], [false, false]),
+        (
+            "nodes = '0..1', remote.servers = '1..2'",
+            [true, false],
+            [false, false],
+        ),
+        (
+            "servers = '0..1', remote.nodes = '1..2'",
+            [false, true],
+            [false, false],
+        ),
+        ("servers = '0..1'", [false, true], [false, true]),
+        (
+            "servers = '0..1', nodes = '0..1'",
+            [true, true],
+            [false, true],
+        ),
+        (
+            "nodes = '0..1', traffic = 'control'",
+            [true, false],
+            [false, false],
+        ),
+        (
+            "nodes = '0..1', traffic = 'health_checks'",
+            [true, false],
+            [true, false],
+        ),
+    ] {
+        for (policy, expected) in [
+            ("haproxy", by_proxy),
+            ("istio", by_kubelet),
+            ("kubernetes", by_kubelet),
+        ] {
+            let scenario = base_scenario_with(&format!(
+                "policy = '{policy}'\nfaults = [{{ at = '1s', network = {{ {fault} }} }}]"
+            ));
+            let faults = RunParams::new(&scenario, 0).fault_schedule;
+            let fails = |(node, server)| faults.is_silent(HealthChecks, node, server, 2 * SECOND);
+            assert_eq!([(0, 1), (1, 0)].map(fails), expected, "{policy}: {fault}");
+        }
+    }
+}
+
+#[test]
+fn a_blocked_response_arrives_after_the_partition_unless_its_host_goes_down() {
+    for (host_down, arrival_s, status) in [
+        ("at = '0s', for = '1s'", 3, Status::Ok),
+        ("at = '2s', for = '500ms'", 3, Status::Lost),
+        ("at = '2s', for = '2s'", 4, Status::Lost),
+        ("at = '4s'", 3, Status::Ok),
+    ] {
+        let scenario = base_scenario_with(&format!(
+            "faults = [{{ at = '1s', for = '2s', network.servers = '0..1' }}, \
+             {{ {host_down}, crash = {{ servers = '0..1', mode = 'unreachable' }} }}]"
+        ));
+        let faults = RunParams::new(&scenario, 0).fault_schedule;
+        let actual = faults.retransmit(0, 0, SECOND, Status::Ok);
+        assert_eq!(actual, (arrival_s * SECOND, status), "{host_down}");
     }
 }
