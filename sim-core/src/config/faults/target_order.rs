@@ -149,6 +149,36 @@ mod tests {
     }
 
     #[test]
+    fn a_zone_selects_the_servers_that_exist_when_the_fault_starts() {
+        let crash = "crash.servers = 'a'";
+        for (fault, other, expected) in [
+            (crash, "at = '3s', add = {}", vec![0, 1]),
+            (crash, "at = '1s', add = {}", vec![0, 1, 4]),
+            (crash, "at = '1s', remove.servers = '0..1'", vec![1]),
+            (
+                "network.servers = 'a'",
+                "at = '3s', add = {}",
+                vec![0, 1, 4],
+            ),
+            (
+                "restart = { servers = 'a', surge = 2, every = '1s', down = '500ms' }",
+                "at = '1s', spike = {}",
+                vec![0, 1],
+            ),
+        ] {
+            let scenario = base_scenario_with(&format!(
+                "servers.0.count = {{ a = 2, b = 2 }}
+                 nodes.count = {{ a = 1, b = 1 }}
+                 faults = [{{ at = '2s', {fault} }}, {{ {other} }}]"
+            ));
+            let (_, servers) = scenario.faults[0].selections(&scenario, 0).pop().unwrap();
+            let servers: Vec<u32> = servers.into_iter().flatten().collect();
+            assert_eq!(servers, expected, "{fault}; {other}");
+            assert!(!scenario.server_zones()[4..].contains(&"b"), "{fault}");
+        }
+    }
+
+    #[test]
     fn a_count_selects_the_largest_servers_first() {
         #[rustfmt::skip]
         let rows = [
