@@ -52,6 +52,7 @@ impl EventCounts {
         self[Counter::Shed] += server.shed;
         self[Counter::OverloadCrash] += server.overload_crashes;
         self[Counter::LivenessRestart] += server.liveness_restarts;
+        self[Counter::CacheMiss] += server.cache_requested - server.cache_hits;
     }
 }
 

@@ -109,7 +109,7 @@ impl Popularity {
 
     /// Divides the keys into classes of similar popularity. Returns the number of keys in each
     /// class, and the share of the requests that one of them gets.
-    fn classes(&self) -> Vec<(f64, f64)> {
+    pub(super) fn classes(&self) -> Vec<(f64, f64)> {
         let mut classes = Vec::new();
         let mut end = 0;
         let mut covered = 0.0;

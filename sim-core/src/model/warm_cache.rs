@@ -45,6 +45,37 @@ impl InitialEntries {
         Self { cache, residence }
     }
 
+    /// Returns the hit ratio of the cache in its steady state.
+    pub(crate) fn hit_ratio(&self) -> f64 {
+        let mut hit_ratio = 0.0;
+        for (keys, share) in self.cache.popularity.classes() {
+            hit_ratio += keys * share * self.cached_probability(share, 0);
+        }
+        hit_ratio.min(1.0)
+    }
+
+    /// Returns the probability that a key with this `share` of the requests has an entry at time 0
+    /// that is not evicted by `at_ns`. If both the size and the time to live matter, it is somewhat
+    /// too high, because only the stricter limit counts.
+    fn cached_probability(&self, share: f64, at_ns: Nanos) -> f64 {
+        let mut probability = 1.0;
+
+        // The key survives if its last request before time 0 is still within the residence time.
+        if let Some(residence) = self.residence {
+            let elapsed_requests = seconds(at_ns) * self.cache.per_s.max(0.0);
+            // The probability of at least one Poisson arrival is `1 - exp(-expected)`.
+            probability = -libm::expm1(-share * (residence - elapsed_requests));
+        }
+
+        // After each expiry, the key is absent until its next request.
+        if let Some(ttl_requests) = self.cache.ttl_requests() {
+            let hits_per_miss = share * ttl_requests;
+            probability = f64::min(probability, hits_per_miss / (1.0 + hits_per_miss));
+        }
+
+        probability.max(0.0)
+    }
+
     /// Returns when the initial entry for `key` expires, which is `Nanos::MAX` without a time to
     /// live. Returns `None` if there is no such entry at `at_ns`.
     ///
@@ -55,26 +86,8 @@ impl InitialEntries {
         let share = cache.popularity.share_of_key(key);
         // A hash replaces a random draw, so that every lookup of the key sees the same entry.
         let bits = mix(seed ^ mix(key));
-        let draw = unit_interval(bits);
-
-        // The key survives if its last request before time 0 is still within the residence time.
-        if let Some(residence) = self.residence {
-            let elapsed_requests = seconds(at_ns) * cache.per_s.max(0.0);
-            // The probability of at least one Poisson arrival is `1 - exp(-expected)`.
-            let survival_probability = -libm::expm1(-share * (residence - elapsed_requests));
-            let survives = draw < survival_probability;
-            if !survives {
-                return None;
-            }
-        }
-
-        // After each expiry, the key is absent until its next request.
-        if let Some(ttl_requests) = cache.ttl_requests() {
-            let hits_per_miss = share * ttl_requests;
-            let was_fresh = draw < hits_per_miss / (1.0 + hits_per_miss);
-            if !was_fresh {
-                return None;
-            }
+        if unit_interval(bits) >= self.cached_probability(share, at_ns) {
+            return None;
         }
 
         // In the steady state, the remaining time to live is uniformly distributed.

@@ -28,14 +28,13 @@ pub(crate) struct CacheParams {
 
 impl CacheParams {
     fn new(scenario: &Scenario, group: &ServerGroup, config: &CacheConfig) -> Self {
-        let warm_cache = scenario.steady_cache(group).filter(|_| config.starts_warm);
         Self {
             limits: CacheLimits {
                 size: config.size,
                 ttl_ns: config.ttl_ns,
             },
             miss: config.miss_penalty.sampler(),
-            initial: warm_cache.map(InitialEntries::new),
+            initial: scenario.initial_cache_entries(group),
         }
     }
 }

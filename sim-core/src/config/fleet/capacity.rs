@@ -109,7 +109,7 @@ impl ServerGroup {
 impl Scenario {
     /// Estimates the capacity of one server in `group`.
     pub fn server_capacity(&self, group: &ServerGroup) -> ServerCapacity {
-        group.capacity(&self.requests, self.miss_ratio())
+        group.capacity(&self.requests, self.miss_ratio(group))
     }
 
     /// Returns the share of the requests that must fail in a long run, because they exceed the capacity of
