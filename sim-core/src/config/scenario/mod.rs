@@ -407,6 +407,14 @@ impl Scenario {
             checker.check(false, "", &["heartbeat"], message);
         }
 
+        let message = ErrorMessage::new(
+            "cannot be combined with subsets, because idle servers would notify load balancers that do not use them",
+        )
+        .help("choose another design or policy, or simulate one subset as a fleet of its own");
+        let signals_arrive =
+            needs.push_signals != Some(SignalTrigger::Idle) || self.subset.is_none();
+        checker.check(signals_arrive, "", &["subset", "design"], message);
+
         policy.clone().keys(&mut KeyVisitor::Check(checker));
         policy.check(checker);
         if let PolicyConfig::Expression(expression) = policy.underlying() {
