@@ -48,9 +48,22 @@ enum Role {
     /// The listening socket of the server with this index.
     Listener(usize),
     /// A connection from a proxy to server `id`, which accepted it in `generation`.
-    Server { id: usize, generation: u32 },
+    Server {
+        id: usize,
+        generation: u32,
+        state: ConnectionState,
+    },
     /// A connection from a client to proxy `node`, with the index of the request in flight.
     Client { node: usize, request: Option<usize> },
+}
+
+/// Whether a server is handling a request on a connection.
+#[derive(Clone, Copy, PartialEq)]
+enum ConnectionState {
+    Idle,
+    Busy,
+    /// The server is stopping gracefully, and closes the connection after its response.
+    Closing,
 }
 
 /// An event that is scheduled for a later time.
@@ -412,7 +425,7 @@ impl<'a> Testbed<'a> {
                     Progress::NoResponse => {}
                     Progress::Waits(rest_ns) => self.run_job(id, token, at_ns, rest_ns),
                     Progress::Done if self.style == ResponseStyle::Streamed => {
-                        self.sockets.write(token, STREAMED_BODY);
+                        self.end_response(token, STREAMED_BODY);
                     }
                     Progress::Done => self.respond(token, 200),
                 }
@@ -476,12 +489,49 @@ impl<'a> Testbed<'a> {
 
     fn respond(&mut self, token: Token, status: u16) {
         let text = format!("HTTP/1.1 {status} lbsim\r\nContent-Length: 0\r\n\r\n");
-        self.sockets.write(token, text.as_bytes());
+        self.end_response(token, text.as_bytes());
+    }
+
+    /// Sends the last bytes of a response.
+    fn end_response(&mut self, token: Token, bytes: &[u8]) {
+        self.sockets.write(token, bytes);
+        if self.replace_state(token, ConnectionState::Idle) == Some(ConnectionState::Closing) {
+            self.sockets.remove(token);
+        }
+    }
+
+    /// Sets the state of a server's connection, and returns the previous state if the connection is open.
+    fn replace_state(&mut self, token: Token, new: ConnectionState) -> Option<ConnectionState> {
+        match &mut self.sockets.get(token)?.role {
+            Role::Server { state, .. } => Some(std::mem::replace(state, new)),
+            _ => None,
+        }
     }
 
     /// Applies a fault or a recovery to server `id` and its sockets.
     fn change(&mut self, id: usize, change: ServerChange, at_ns: Nanos) -> io::Result<()> {
+        let was_hung = self.backends[id].down == Some(CrashMode::Hang);
         self.backends[id].change(change);
+
+        let connections = self
+            .sockets
+            .all(|role| matches!(role, Role::Server { id: server, .. } if server == id));
+        for token in connections {
+            let closes_now = match change {
+                ServerChange::Crash(CrashMode::Exit) | ServerChange::Kill | ServerChange::Open => {
+                    true
+                }
+                ServerChange::Recover => was_hung,
+                ServerChange::Close => {
+                    self.replace_state(token, ConnectionState::Closing)
+                        == Some(ConnectionState::Idle)
+                }
+                _ => false,
+            };
+            if closes_now {
+                self.sockets.remove(token);
+            }
+        }
 
         let is_listener = |role| role == Role::Listener(id);
         let remove_listener = |sockets: &mut Poller<Role>| {
@@ -490,14 +540,8 @@ impl<'a> Testbed<'a> {
         };
 
         match change {
-            ServerChange::Crash(CrashMode::Exit) | ServerChange::Kill => {
-                let belongs_to_server = |role| {
-                    is_listener(role)
-                        || matches!(role, Role::Server { id: server, .. } if server == id)
-                };
-                for token in self.sockets.all(belongs_to_server) {
-                    self.sockets.remove(token);
-                }
+            ServerChange::Crash(CrashMode::Exit) | ServerChange::Kill | ServerChange::Close => {
+                drop(remove_listener(&mut self.sockets));
             }
             ServerChange::Crash(CrashMode::Unreachable) => {
                 if let Some(listener) = remove_listener(&mut self.sockets) {
@@ -523,7 +567,14 @@ impl<'a> Testbed<'a> {
         };
         if let Role::Listener(id) = socket.role {
             let generation = self.backends[id].generation;
-            return self.sockets.accept(token, Role::Server { id, generation });
+            return self.sockets.accept(
+                token,
+                Role::Server {
+                    id,
+                    generation,
+                    state: ConnectionState::Idle,
+                },
+            );
         }
 
         let is_open = socket.exchange();
@@ -531,7 +582,8 @@ impl<'a> Testbed<'a> {
             && let Some(head) = socket.head()
         {
             match socket.role {
-                Role::Server { id, generation } => {
+                Role::Server { id, generation, .. } => {
+                    self.replace_state(token, ConnectionState::Busy);
                     self.handle_request(token, id, generation, &head, at_ns);
                 }
                 Role::Client {
@@ -598,7 +650,7 @@ impl<'a> Testbed<'a> {
             None => Job::Check,
         };
 
-        // A connection from before a hang stays open, but gets no response.
+        // A leaked connection stays open, but gets no response.
         let admission = if generation == self.backends[id].generation {
             self.backends[id].submit(token, job)
         } else {

@@ -217,3 +217,35 @@ fn requests_queue_for_a_core_and_wait_without_one() {
         assert_eq!(ends_ms, expected_ms, "{cores}");
     }
 }
+
+#[test]
+fn the_end_of_a_fault_decides_which_connections_stay_open() {
+    use ServerChange::{Close, Crash, Kill, Recover};
+
+    let is_connection = |role| matches!(role, Role::Server { .. });
+    let cases: [(&[ServerChange], [usize; 2]); 4] = [
+        (&[Crash(CrashMode::Hang), Recover], [0, 0]),
+        (&[Crash(CrashMode::Leak), Recover], [2, 2]),
+        (&[Crash(CrashMode::Leak), Kill], [0, 0]),
+        (&[Close], [1, 0]),
+    ];
+    for (changes, expected) in cases {
+        let trial = trial("");
+        let mut testbed = testbed(&trial);
+        let _idle = TcpStream::connect(testbed.servers[0]).expect("a connection");
+        let mut busy = TcpStream::connect(testbed.servers[0]).expect("a connection");
+        busy.write_all(b"GET / HTTP/1.1\r\nx-lbsim: 0\r\n\r\n")
+            .expect("a write");
+        while testbed.run.served == 0 {
+            testbed.step(|| 0, MILLISECOND).expect("a step");
+        }
+
+        for &change in changes {
+            testbed.change(0, change, 0).expect("sockets");
+        }
+        let before_response = testbed.sockets.all(is_connection).len();
+        testbed.step(|| 2 * SECOND, 0).expect("a step");
+        let after_response = testbed.sockets.all(is_connection).len();
+        assert_eq!([before_response, after_response], expected, "{changes:?}");
+    }
+}
