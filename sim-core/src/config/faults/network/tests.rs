@@ -189,7 +189,7 @@ fn a_blocked_response_arrives_after_the_partition_unless_its_host_goes_down() {
         ("at = '0s', for = '1s'", 3, Status::Ok),
         ("at = '2s', for = '500ms'", 3, Status::Lost),
         ("at = '2s', for = '2s'", 4, Status::Lost),
-        ("at = '4s'", 3, Status::Ok),
+        ("at = '3500ms'", 3, Status::Ok),
     ] {
         let scenario = base_scenario_with(&format!(
             "faults = [{{ at = '1s', for = '2s', network.servers = '0..1' }}, \
