@@ -510,7 +510,7 @@ impl<'a> Testbed<'a> {
 
     /// Applies a fault or a recovery to server `id` and its sockets.
     fn change(&mut self, id: usize, change: ServerChange, at_ns: Nanos) -> io::Result<()> {
-        let was_hung = self.backends[id].down == Some(CrashMode::Hang);
+        let crash_mode = self.backends[id].down;
         self.backends[id].change(change);
 
         let connections = self
@@ -521,7 +521,8 @@ impl<'a> Testbed<'a> {
                 ServerChange::Crash(CrashMode::Exit) | ServerChange::Kill | ServerChange::Open => {
                     true
                 }
-                ServerChange::Recover => was_hung,
+                ServerChange::Recover => crash_mode == Some(CrashMode::Hang),
+                ServerChange::Close if crash_mode.is_some_and(CrashMode::is_hang) => true,
                 ServerChange::Close => {
                     self.replace_state(token, ConnectionState::Closing)
                         == Some(ConnectionState::Idle)

@@ -156,6 +156,16 @@ mod tests {
             (crash, "at = '1s', add = {}", vec![0, 1, 4]),
             (crash, "at = '1s', remove.servers = '0..1'", vec![1]),
             (
+                crash,
+                "at = '0s', remove.servers = 'a' }, { at = '1s', add = {}",
+                vec![4],
+            ),
+            (
+                "restart.servers = 'a'",
+                "at = '1s', add = {}",
+                vec![0, 1, 4],
+            ),
+            (
                 "network.servers = 'a'",
                 "at = '3s', add = {}",
                 vec![0, 1, 4],

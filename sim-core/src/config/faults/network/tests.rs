@@ -198,5 +198,15 @@ fn a_blocked_response_arrives_after_the_partition_unless_its_host_goes_down() {
         let faults = RunParams::new(&scenario, 0).fault_schedule;
         let actual = faults.retransmit(0, 0, SECOND, Status::Ok);
         assert_eq!(actual, (arrival_s * SECOND, status), "{host_down}");
+
+        let mut with_timeout = scenario;
+        with_timeout.workload.attempts.timeout_ns = Some(8 * SECOND);
+        let faults = RunParams::new(&with_timeout, 0).fault_schedule;
+        let (arrival_ns, _) = faults.retransmit(0, 0, SECOND, Status::Ok);
+        assert_eq!(
+            arrival_ns == Nanos::MAX,
+            status == Status::Lost,
+            "{host_down}"
+        );
     }
 }
