@@ -1,10 +1,11 @@
 """Checks the Dask example of docs/guides/several-machines.md on a real cluster, on loopback.
 
-One worker is killed in the middle of a shard. The CSV files must still be byte-identical to those
-from one machine. Run this test with `cargo xtask dask`.
+The workers run in an empty directory, and one is killed in the middle of a batch. The CSV files must
+still be byte-identical to those from one machine. Run this test with `cargo xtask dask`.
 """
 
 import contextlib
+import os
 import re
 import shutil
 import subprocess
@@ -15,13 +16,13 @@ from pathlib import Path
 
 import lbsim
 import psutil
-from dask.distributed import LocalCluster
+from dask.distributed import Client, LocalCluster
 
 TESTS = Path(__file__).resolve().parent
 GUIDE = TESTS.parents[1] / "docs/guides/several-machines.md"
 # The directory in which the example saves its runs.
-SHARED = Path("out/my-sweep")
-# The sweep has 6 points, so each of the example's 20 shards gets a run.
+RESULTS = Path("out/my-sweep")
+# The sweep has 6 points, and is long enough for several batches.
 REPLICATIONS = 4
 RUNS = 6 * REPLICATIONS
 
@@ -30,42 +31,42 @@ def write_sweep():
     """Writes my-sweep.toml, with runs that last long enough to be interrupted."""
     shutil.copy(TESTS / "base.toml", ".")
     sweep = (TESTS / "sweep.toml").read_text(encoding="utf-8")
-    settings = f'replications = {REPLICATIONS}\nset.duration = "30s"'
+    settings = f'replications = {REPLICATIONS}\nset.duration = "100s"'
     Path("my-sweep.toml").write_text(re.sub("(?m)^replications.*", settings, sweep), encoding="utf-8")
 
 
-def read_example():
-    """Returns the only Python code block of the guide."""
-    [example] = re.findall("```python\n(.*?)```", GUIDE.read_text(encoding="utf-8"), re.DOTALL)
-    return example
+def read_example(address):
+    """Returns the first Python code block of the guide."""
+    example, *_ = re.findall("```python\n(.*?)```", GUIDE.read_text(encoding="utf-8"), re.DOTALL)
+    return example.replace("tcp://scheduler:8786", address)
 
 
 def start_cluster():
-    """Starts a scheduler and two worker processes, and writes scheduler.json."""
+    """Starts a scheduler and two worker processes."""
     return LocalCluster(
         n_workers=2,
         threads_per_worker=1,
         host="127.0.0.1",
         # Even without a dashboard, the scheduler starts an HTTP server at this address.
         dashboard_address="127.0.0.1:0",
-        scheduler_kwargs={"dashboard": False, "scheduler_file": "scheduler.json"},
+        scheduler_kwargs={"dashboard": False},
     )
 
 
 def count_finished_runs():
-    """Returns the number of distinct runs in the journals of the shards."""
+    """Returns the number of distinct runs in the journals."""
     keys = set()
-    for journal in SHARED.glob("journal/*"):
+    for journal in RESULTS.glob("journal/*"):
         keys.update(line.split(b",")[0] for line in journal.read_bytes().splitlines())
     return len(keys)
 
 
 def kill_busy_worker():
-    """Kills a worker that is running a shard. Returns whether there was such a worker."""
+    """Kills a worker that is running a batch. Returns whether there was such a worker."""
     for process in psutil.Process().children(recursive=True):
         with contextlib.suppress(psutil.NoSuchProcess):
-            if process.name() == "lbsim" and process.status() != psutil.STATUS_ZOMBIE:
-                # Pausing the shard keeps it from finishing before its worker dies.
+            if process.name() == "lbsim" and "work" in process.cmdline():
+                # Pausing the batch keeps it from finishing before its worker dies.
                 process.suspend()
                 process.parent().kill()
                 return True
@@ -74,7 +75,9 @@ def kill_busy_worker():
 
 def run_example_and_kill_worker():
     """Runs the example, and kills one worker after a quarter of the runs."""
-    with start_cluster(), subprocess.Popen([sys.executable, "-c", read_example()]) as example:
+    with tempfile.TemporaryDirectory() as empty, start_cluster() as cluster, Client(cluster) as client:
+        client.run(os.chdir, empty)
+        example = subprocess.Popen([sys.executable, "-c", read_example(cluster.scheduler_address)])
         while count_finished_runs() < RUNS // 4 or not kill_busy_worker():
             assert example.poll() is None, "the example ended before a worker was killed"
             time.sleep(0.01)
@@ -84,7 +87,7 @@ def run_example_and_kill_worker():
 
 
 def finish_sweep(directory):
-    """Runs the sweep without shards. Returns its CSV files by name, except for the times in cost.csv."""
+    """Runs the sweep on this machine. Returns its CSV files by name, except for the times in cost.csv."""
     subprocess.run([lbsim.PROGRAM, "sweep", "my-sweep.toml", "--out", directory, "--quiet"], check=True)
     return {file.name: file.read_bytes() for file in directory.glob("*.csv") if file.name != "cost.csv"}
 
@@ -95,10 +98,10 @@ def main():
     assert {"points.csv", "runs.csv"} <= expected.keys()
 
     run_example_and_kill_worker()
-    # Combining the shards would simulate a missing run, and thereby hide it.
-    assert count_finished_runs() == RUNS, "the shards did not finish every run"
+    # The example would simulate a missing run itself, and save it in a second journal.
+    assert len(list(RESULTS.glob("journal/*"))) == 1, "the workers did not finish every run"
 
-    assert finish_sweep(SHARED) == expected, "the CSV files differ from those of one machine"
+    assert finish_sweep(RESULTS) == expected, "the CSV files differ from those of one machine"
     print(f"All {len(expected)} CSV files equal those of one machine.")
 
 
