@@ -12,7 +12,7 @@ from IPython.display import Markdown
 
 # The figures that lbsim draws have the same colors.
 PALETTE = tomllib.loads(Path(__file__).with_name("colors.toml").read_text(encoding="utf-8"))
-COLORS, SPARE_COLORS, SHADES = PALETTE["named"], PALETTE["spare"], PALETTE["shades"]
+COLORS, SPARE_COLORS = PALETTE["named"], PALETTE["spare"]
 # For marks that are not the subject of a figure.
 GRAY = "#9A9A9A"
 # For more lines than there are colors.
@@ -21,20 +21,13 @@ DASHES = [[1, 0], [6, 3], [2, 2], [9, 3, 2, 3]]
 # Axis titles by column. `title_of` derives the others from the name of the column.
 TITLES = {
     "control_bytes_per_s": "control traffic (bytes/s)",
-    "heartbeat.interval": "heartbeat interval (ms)",
-    "heartbeat.interval_ms": "heartbeat interval (ms)",
+    "heartbeat_interval_ms": "heartbeat interval (ms)",
     "herd_index": "requests to the most selected server",
     "nodes": "load balancers",
-    "nodes.count": "load balancers",
     "ns_per_request": "time per request (ns)",
-    "servers.0.count": "servers",
-    "servers.0.service_time.exponential.mean": "mean service time (ms)",
     "time_s": "time (s)",
     "view_age_ms_p50": "median view age (ms)",
     "view_error_mean": "view error (requests)",
-    "workload.arrivals.poisson.rate": "load",
-    "workload.arrivals.poisson.rate_per_s": "request rate (req/s)",
-    "workload.arrivals.poisson.rate_percent": "load (% of capacity)",
 }
 # The columns that hold a fraction, which an axis shows as a percentage.
 FRACTIONS = re.compile(r"herd_index|(success|error|duplicate|failed)_rate$|(_share|utilization|hit_ratio)$")
@@ -82,8 +75,6 @@ def title_of(column):
     """Returns the axis title for a column, such as "p99 latency (ms)" for `latency_ms_p99`."""
     if column in TITLES:
         return TITLES[column]
-    if "." in column:  # A key of the scenario.
-        return column
     if match := re.fullmatch(r"(.+)_ms_(\w+)", column):
         statistic = "median" if match[2] == "p50" else re.sub(r"^(p\d\d)(?=\d)", r"\1.", match[2])
         return f"{statistic} {match[1].replace('_', ' ')} (ms)"
@@ -147,13 +138,11 @@ class Axis:
         )
 
 
-def line_styles(names, is_ordered=False):
-    """Returns the color and the dash pattern of each line. `is_ordered` gives shades of one color, from light to dark.
+def line_styles(names):
+    """Returns the color and the dash pattern of each line.
 
-    Otherwise the first line of a policy or a design has its color. The part of a name before a comma says which that is.
+    The first line of a policy or a design has its color. The part of a name before a comma says which that is.
     """
-    if is_ordered:
-        return {name: (SHADES[index * (len(SHADES) - 1) // max(1, len(names) - 1)], DASHES[0]) for index, name in enumerate(names)}
     styles, unused, spares = {}, dict(COLORS), 0
     for name in names:
         if color := unused.pop(name.removesuffix(f" {SHORT_SIGN}").split(",")[0], None):
@@ -235,43 +224,7 @@ def with_sign_explained(chart, points):
     return with_note(chart, f"{SHORT_SIGN} {SHORT_LABEL}") if points["too_short"].any() else chart
 
 
-def describe(keys):
-    """Returns an expression for a text such as `load balancers: 4, variant: gossip`."""
-    # A value has its unit, so the title needs none.
-    parts = [pl.lit(title_of(key).split(" (")[0] + ": ") + pl.col(key).cast(pl.String) for key in keys]
-    return pl.concat_str(parts or [pl.lit("")], separator=", ")
-
-
-def bars(data, y, label):
-    """Plots the column `y` of `points.csv` with one bar per row, and its interval. The column `label` names the bars."""
-    low, high = (pl.col(f"{y}_ci_{end}").cast(pl.Float64) for end in ("low", "high"))
-    rows = mark_column(data, label).select("policy", value=y, label=label, low=low.clip(lower_bound=0), high=high)
-    base = alt.Chart(rows, width=400).encode(y=alt.Y("label:N", sort=None, title=None, axis=alt.Axis(labelLimit=600)))
-    axis = {"title": title_of(y), "axis": alt.Axis(format="~%" if FRACTIONS.search(y) else ",~f")}
-    color = alt.Color("policy:N", scale=color_scale(data["policy"]), legend=None)
-    intervals = base.mark_rule().encode(x=alt.X("low:Q", **axis), x2="high:Q")
-    return with_sign_explained(base.mark_bar().encode(x=alt.X("value:Q", **axis), color=color) + intervals, data)
-
-
-def lines_by_axes(data, x, y, axes, numbers={}, **options):
-    """Plots one line per policy or, with one policy, per value of the last of `axes`. The other axes get panels.
-
-    `numbers` has the column of numbers of each numeric axis. The last of those gets the lines instead, and the policies get panels.
-    """
-    keys = [*axes, "policy"] if data["policy"].n_unique() > 1 or not axes else axes
-    by = [*keys, *(key for key in keys if numbers.get(key))][-1]
-    outer = [key for key in keys if key != by]
-    if numbers.get(by):
-        data, options["is_ordered"] = data.sort(numbers[by], maintain_order=True), True
-    data = data.with_columns(line=pl.col(by) if by == "policy" else describe([by]), panel=describe(outer))
-    values = data[y].cast(pl.Float64).drop_nulls()
-    if len(values) and 0 < values.max() <= LOG_SPAN * values.min():
-        # A linear axis starts at zero, so that small differences look small.
-        options["y_axis"] = {"low": 0, "high": 1.1 * values.max()}
-    return lines(data, x, y, "line", panel="panel" if outer else None, **options)
-
-
-def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, is_nested=False, is_ordered=False, title="", size=None):
+def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, is_nested=False, title="", size=None):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
     If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them. Rows of `points.csv` get the `MARKS` that apply.
@@ -282,7 +235,6 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     bound:           A column of lower bounds. A dotted line shows the lowest at each x in each panel.
     shade:           The start and the end of a period on the x-axis. The lines then have no dots.
     is_nested:       Whether each line is thinner than the one before, so that lines that coincide stay visible.
-    is_ordered:      Whether the lines are ascending numbers, and get shades of one color.
     size:            The width and the height of a panel, in pixels. Wide panels are stacked.
     """
     low, high = (f"{y}_ci_{end}" if f"{y}_ci_low" in data.columns else y for end in ("low", "high"))
@@ -296,7 +248,7 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     x_axis = Axis.fit(x, x_values, margin=0.02, **{"ticks": x_values if is_grid else None} | x_axis)
     y_axis = Axis.fit(y, [*rows["y"], *rows["bound"], *references.values()], **y_axis)
     width, height = size or ((230, 170) if panel else (520, 280))
-    styles = line_styles([*rows["name"].unique(maintain_order=True), *references], is_ordered)
+    styles = line_styles([*rows["name"].unique(maintain_order=True), *references])
     colors = {BOUND_LABEL: "#777"} | {name: color for name, (color, _) in styles.items()}
     dashes = alt.Scale(domain=list(styles), range=[dash for _, dash in styles.values()])
     color = alt.Color("name:N", scale=alt.Scale(domain=list(colors), range=list(colors.values())), legend=None)
@@ -344,22 +296,6 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
 
     panels = [draw_panel(part) for part in rows.partition_by("panel", maintain_order=True)]
     return alt.concat(*panels, columns=1 if width > 300 else 2) if panel else panels[0]
-
-
-def cdf(quantiles, title=""):
-    """Plots the cumulative distribution of the latency for each policy, from rows of `quantiles.csv` with the column `too_short`."""
-    if quantiles.is_empty():
-        return Markdown("These results have no latencies.")
-    quantiles = mark_column(quantiles, "policy")
-    styles = line_styles(quantiles["policy"].unique(maintain_order=True))
-    colors, dashes = (alt.Scale(domain=list(styles), range=list(values)) for values in zip(*styles.values()))
-    chart = alt.Chart(quantiles, title=title, width=520, height=280).mark_line().encode(
-        x=Axis.fit("latency_ms", quantiles["latency_ms"], margin=0.02, title="latency (ms)").encode(alt.X, "latency_ms"),
-        y=Axis("requests at or below this latency", 0, 1, is_fraction=True).encode(alt.Y, "quantile"),
-        color=alt.Color("policy:N", scale=colors),
-        strokeDash=alt.StrokeDash("policy:N", scale=dashes),
-    )
-    return with_sign_explained(chart, quantiles)
 
 
 def with_interval(row, metric):

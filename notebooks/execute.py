@@ -45,24 +45,23 @@ INPUTS = [
     "data/scalability/scale.csv",
     "data/scalability/machine.json",
 ]
-# Runs before each notebook. It adds an SVG image to each figure, for the docs.
+# Runs before each notebook. It makes the renderer `png`, which the notebooks enable, add an SVG image for the docs.
 PRELUDE = """
 import altair as alt
-import charts
 
-def add_svg(spec, render_png=alt.renderers.get()):
-    images, metadata = render_png(spec)
+alt.renderers.enable("png")
+
+def add_svg(spec, render_png=alt.renderers.get(), **options):
+    images, metadata = render_png(spec, **options)
     return images | alt.utils.mimebundle.spec_to_mimebundle(spec, "svg", "vega-lite"), metadata
 
-alt.renderers.register("png+svg", add_svg)
-alt.renderers.enable("png+svg")
+alt.renderers.register("png", add_svg)
 """
 # Runs before the second execution. It halves the results of all points whose runs are too short, however a notebook reads them.
 HALVE_SHORT_POINTS = """
 from pathlib import Path
 
 import altair as alt
-import charts
 import polars as pl
 import polars.selectors as cs
 
@@ -79,7 +78,7 @@ def read_halved(path, read_csv=pl.read_csv, **options):
     return table.with_columns(results * pl.when(is_short).then(0.5).otherwise(1.0))
 
 pl.read_csv = read_halved
-alt.renderers.enable("svg")
+alt.renderers.register("png", lambda spec, **options: alt.utils.mimebundle.spec_to_mimebundle(spec, "svg", "vega-lite"))
 """
 # A cell that starts with this has the assertions on the recorded results.
 CHECKS = "# Checks the conclusions"

@@ -9,8 +9,8 @@ import polars as pl
 DATA = Path(__file__).resolve().parent.parent / "data"
 # The benchmarks, and the file that identifies the results of each. Other results have a manifest.
 BENCHMARKS = {"fleets": "league.csv", "scalability": "scale.csv"}
-# These columns always hold counts. If a sweep varies the whole table of that name, `NAME_text` has the axis.
-SIZES = ("servers", "nodes")
+# These columns always hold counts or a verdict. If a sweep varies the whole table of that name, `NAME_text` has the axis.
+FIXED_COLUMNS = ("servers", "nodes", "slo")
 UNITS_MS = {"ns": 1e-6, "us": 1e-3, "ms": 1.0, "s": 1e3, "min": 6e4, "h": 3.6e6}
 
 
@@ -49,7 +49,7 @@ def read(path):
     An axis with both numbers and words becomes one column of text.
     """
     table = pl.read_csv(path, infer_schema_length=None)
-    mixed = [key for key in table.columns if f"{key}_text" in table.columns and key not in SIZES]
+    mixed = [key for key in table.columns if f"{key}_text" in table.columns and key not in FIXED_COLUMNS]
     return table.with_columns(pl.coalesce(pl.col(key).cast(pl.String), f"{key}_text") for key in mixed)
 
 
@@ -59,7 +59,7 @@ def read_points(directory):
     kinds = points["policy"].str.replace(r"(\(.*\))?(-\d+)?$", "")
     # A swept parameter has a column, so it is no part of the name.
     parameters = [
-        [setting for setting in text.split(";") if f"policy.{kind}.{setting.split('=')[0]}" not in points.columns]
+        [setting for setting in text.split(";") if f"policy.{kind}.{setting.split('=')[0]}".replace(".", "_") not in points.columns]
         for kind, text in zip(kinds, points["policy_params"].cast(pl.String).fill_null(""))
     ]
     shared = {}
@@ -70,33 +70,6 @@ def read_points(directory):
         for kind, settings in zip(kinds, parameters)
     ]
     return points.with_columns(policy=pl.Series(names))
-
-
-def read_setup(directory):
-    """Returns the first two metrics of a sweep, and its axes apart from the policy.
-
-    If its figure has only one metric, the second is the error rate, or the mean latency if nothing failed.
-    The recorded results have no manifest. For them, the first metric and the first axis of `points.csv` count.
-    """
-    points = read(directory / "points.csv")
-    estimated = [column for column in points.columns if f"{column}_ci_low" in points.columns]
-    shown, axes = estimated[:1], points.columns[1:2]
-    if (directory / "manifest.json").exists():
-        manifest = json.loads((directory / "manifest.json").read_text(encoding="utf-8"))
-        shown = manifest.get("shown_metrics") or manifest["metrics"] or ["latency_ms_p99"]
-        axes = [f"{axis}_text" if axis in SIZES else axis for axis in manifest["axes"]]
-        axes = [axis for axis in axes if axis in points.columns and axis != "policy"]
-    errors = ["error_rate"] if "error_rate" in estimated and points["error_rate"].max() else []
-    candidates = dict.fromkeys([*shown, *errors, "latency_ms_mean", *estimated])
-    return [metric for metric in candidates if metric in estimated][:2], axes
-
-
-def numeric_column(points, key):
-    """Returns the column with the numbers of an axis, such as `heartbeat.interval_ms`, or None if some value is a word."""
-    for column in (key, f"{key}_ms", f"{key}_per_s", f"{key}_percent"):
-        if column in points.columns and points[column].dtype.is_numeric() and not points[column].has_nulls():
-            return column
-    return None
 
 
 def in_ms(column):

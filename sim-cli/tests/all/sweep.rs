@@ -116,8 +116,8 @@ fn tables_agree_with_each_other() {
         let [point, baseline] = ["point", "baseline_point"].map(|key| number(&row[key]) as usize);
         assert_eq!(points[baseline]["policy"], "random");
         assert_eq!(
-            points[baseline]["heartbeat.interval"],
-            points[point]["heartbeat.interval"]
+            points[baseline]["heartbeat_interval"],
+            points[point]["heartbeat_interval"]
         );
     }
     for row in &points {

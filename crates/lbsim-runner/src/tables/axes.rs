@@ -1,14 +1,87 @@
 //! Builds the CSV columns that show each point's value for the keys that a sweep varies (its axes).
 
+use sim_core::config::Scenario;
 use sim_core::util::format::unique;
 
-use super::{SIZE_KEYS, float_cell};
+use super::names::column_name;
+use super::{SIZE_KEYS, float_cell, size_cells};
+use crate::results::Results;
 use crate::sweep::values::{Quantity, Unit};
+
+/// The tables of a scenario that have the name of a column with a count or a verdict.
+const TAKEN_NAMES: [&str; 4] = ["servers", "nodes", "requests", "slo"];
+
+/// The columns of all axes of a sweep.
+pub struct Axes {
+    pub(super) columns: Vec<AxisColumn>,
+}
 
 /// A column with one cell per point.
 pub(super) struct AxisColumn {
+    /// The swept key, with its dots and with any suffix such as `_ms`.
     pub name: String,
     pub cells: Vec<String>,
+    /// The column `servers` or `nodes`, if the axis only repeats that column.
+    pub repeated_size: Option<&'static str>,
+}
+
+impl Axes {
+    /// Builds the columns for the swept `keys`. For each point, `points` yields its value of each
+    /// key, and its scenario.
+    pub fn new<'a>(
+        keys: &[String],
+        points: impl Iterator<Item = (&'a [String], &'a Scenario)>,
+    ) -> Self {
+        let (values, scenarios): (Vec<_>, Vec<_>) = points.unzip();
+
+        let mut all_columns = Vec::new();
+        for (index, key) in keys.iter().enumerate() {
+            let texts: Vec<&str> = values.iter().map(|point| &*point[index]).collect();
+            let mut key_columns = columns(key, &texts);
+            key_columns[0].repeated_size = find_repeated_size(key, &texts, &scenarios);
+            all_columns.extend(key_columns);
+        }
+        Self {
+            columns: all_columns,
+        }
+    }
+
+    /// Builds the columns for the axes of `results`, which need not have any runs.
+    pub fn of(results: &Results) -> Self {
+        let points = results.points.iter();
+        Self::new(
+            &results.axes,
+            points.map(|point| (&point.axis_values[..], &*point.scenario)),
+        )
+    }
+
+    /// Returns the names that the columns have in a CSV file.
+    pub fn headers(&self) -> Vec<String> {
+        self.columns.iter().map(AxisColumn::header).collect()
+    }
+}
+
+impl AxisColumn {
+    pub fn header(&self) -> String {
+        column_name(self.repeated_size.unwrap_or(&self.name))
+    }
+}
+
+/// Returns `servers` or `nodes` if `key` is a `count` in that table, and equals the total at every
+/// point. `texts` and `scenarios` have one entry per point.
+fn find_repeated_size(key: &str, texts: &[&str], scenarios: &[&Scenario]) -> Option<&'static str> {
+    let path: Vec<_> = key.split('.').collect();
+    let [table, .., "count"] = path[..] else {
+        return None;
+    };
+
+    let index = SIZE_KEYS.iter().position(|size| size.name == table)?;
+    let totals = scenarios
+        .iter()
+        .map(|scenario| size_cells(scenario).swap_remove(index));
+    totals
+        .eq(texts.iter().copied())
+        .then_some(SIZE_KEYS[index].name)
 }
 
 /// Builds the CSV columns for the swept key `key`. `texts` holds the key's value at each point.
@@ -17,10 +90,9 @@ pub(super) struct AxisColumn {
 /// example, `500us` is `0.5` in `KEY_ms`.
 ///
 /// If only some values are plain numbers, the other values move to `KEY_text`, so that each column
-/// has one type. The values of the keys `servers` and `nodes` always go to `KEY_text`, because the
-/// columns `servers` and `nodes` hold the counts.
-pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
-    let mut columns = if SIZE_KEYS.iter().any(|size| size.name == key) {
+/// has one type. The values of a key in [`TAKEN_NAMES`] always go to `KEY_text`.
+fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
+    let mut columns = if TAKEN_NAMES.contains(&key) {
         vec![build_column(format!("{key}_text"), texts, str::to_owned)]
     } else {
         split_by_type(key, texts)
@@ -68,6 +140,7 @@ fn build_column(name: String, texts: &[&str], cell: impl Fn(&str) -> String) -> 
     AxisColumn {
         name,
         cells: texts.iter().copied().map(cell).collect(),
+        repeated_size: None,
     }
 }
 

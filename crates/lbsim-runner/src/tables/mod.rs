@@ -8,6 +8,7 @@ mod axes;
 pub mod cost;
 pub mod events;
 mod league;
+pub mod names;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -31,7 +32,8 @@ use sim_core::metrics::run_result::RunResult;
 use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
-use self::axes::AxisColumn;
+pub use self::axes::Axes;
+use self::names::column_name;
 use crate::censor::{Censor, can_be_censored};
 use crate::results::Results;
 
@@ -54,6 +56,18 @@ pub const SIZE_KEYS: [KeyColumn; 2] = [
         name: "nodes",
         meaning: "Number of load balancers in all zones together.",
     },
+];
+
+/// The columns that directly follow the axes in `points.csv` and `runs.csv`, if the file has them.
+const LEADING_KEYS: [&str; 3] = ["policy", "replication", "slo"];
+/// The metrics that follow [`LEADING_KEYS`]. Their intervals come later, because a data frame shows
+/// only its first few columns.
+const LEADING_METRICS: [MetricId; 5] = [
+    MetricId::LatencyMsP99,
+    MetricId::LatencyMsMean,
+    MetricId::ErrorRate,
+    MetricId::Errors,
+    MetricId::DowntimeS,
 ];
 
 /// A CSV file with one row per part of a run. A part is a server, a load balancer or an interval.
@@ -157,52 +171,91 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
 /// for each key that the sweep varies.
 pub struct Table<'w> {
     csv: csv::Writer<&'w mut dyn Write>,
-    axes: Vec<AxisColumn>,
+    /// The columns that follow the number of the point, in the order of the file.
+    columns: Vec<Source>,
+    /// The number of cells that the caller passes for each row.
+    cell_count: usize,
+}
+
+/// Where the cells of a column come from.
+enum Source {
+    /// An axis, with one cell per point.
+    Axis(Vec<String>),
+    /// The cell with this index among those that the caller passes for a row.
+    Cell(usize),
 }
 
 impl<'w> Table<'w> {
     /// Starts a table by writing its header. `names` are the columns that follow the swept keys.
     fn new(results: &Results, names: &[String], out: &'w mut dyn Write) -> io::Result<Self> {
-        let values = results.points.iter().map(|point| &point.axis_values[..]);
-        Self::with_axes(&results.axes, &values.collect::<Vec<_>>(), names, out)
+        Self::start(Axes::of(results), &[], names, out)
     }
 
-    /// Starts a table by writing its header.
-    ///
-    /// `keys` are the keys that the sweep varies, and `values[point]` holds one value per key.
-    /// `names` are the remaining columns.
+    /// Starts a table in which the policy and the main results directly follow the axes. `names`
+    /// are all columns but the axes, in the order in which [`Self::write_row`] gets their cells.
     ///
     /// # Errors
     /// Fails if writing to `out` fails.
-    pub fn with_axes(
-        keys: &[String],
-        values: &[&[String]],
+    pub fn with_results_first(
+        axes: Axes,
         names: &[String],
         out: &'w mut dyn Write,
     ) -> io::Result<Self> {
-        let mut axes = Vec::new();
-        for (index, key) in keys.iter().enumerate() {
-            let texts: Vec<&str> = values.iter().map(|point| &*point[index]).collect();
-            axes.extend(axes::columns(key, &texts));
-        }
-        // Avoid duplicate columns. For example, a sweep can vary `seed`, but some tables always
-        // have a column `seed`.
-        axes.retain(|axis| !names.contains(&axis.name));
-        let mut csv = csv::Writer::from_writer(out);
-        csv.write_field(POINT_KEY.name)?;
-        csv.write_record(axes.iter().map(|axis| &axis.name).chain(names))?;
-        Ok(Self { csv, axes })
+        let leading = [&LEADING_KEYS[..], &LEADING_METRICS.map(MetricId::name)].concat();
+        Self::start(axes, &leading, names, out)
     }
 
-    /// Writes one row: the number `point`, that point's values for the swept keys, and then
-    /// `cells`.
+    /// Writes the header: the axes, then those of `names` that are in `leading`, and then the rest.
+    fn start(
+        axes: Axes,
+        leading: &[&str],
+        names: &[String],
+        out: &'w mut dyn Write,
+    ) -> io::Result<Self> {
+        let find = |name: &str| names.iter().position(|other| other == name);
+        let mut header = vec![POINT_KEY.name.to_owned()];
+        let mut columns = Vec::new();
+
+        for axis in axes.columns {
+            let name = axis.header();
+            // A sweep can vary `seed` or `nodes`, which some tables always have as a column.
+            columns.push(match find(&name) {
+                Some(index) => Source::Cell(index),
+                None => Source::Axis(axis.cells),
+            });
+            header.push(name);
+        }
+
+        let leading_indices = leading.iter().copied().filter_map(find);
+        for index in leading_indices.chain(0..names.len()) {
+            if !header.contains(&names[index]) {
+                header.push(names[index].clone());
+                columns.push(Source::Cell(index));
+            }
+        }
+
+        let mut csv = csv::Writer::from_writer(out);
+        csv.write_record(header)?;
+        Ok(Self {
+            csv,
+            columns,
+            cell_count: names.len(),
+        })
+    }
+
+    /// Writes a row for the point with the number `point`. `cells` must have one cell for each of
+    /// the names with which the table was started.
     ///
     /// # Errors
-    /// Fails if the row cannot be written, or if its length differs from that of the header.
+    /// Fails if the row cannot be written.
     pub fn write_row(&mut self, point: usize, cells: &[String]) -> io::Result<()> {
+        assert_eq!(cells.len(), self.cell_count, "one cell per name");
         self.csv.write_field(point.to_string())?;
-        let axes = self.axes.iter().map(|axis| &axis.cells[point]);
-        Ok(self.csv.write_record(axes.chain(cells))?)
+        let ordered = self.columns.iter().map(|source| match source {
+            Source::Axis(values) => &values[point],
+            Source::Cell(index) => &cells[*index],
+        });
+        Ok(self.csv.write_record(ordered)?)
     }
 
     /// Writes the rows that are still buffered.
@@ -234,7 +287,7 @@ pub fn column_names(
             suffixes
         };
         let suffixes = suffixes.iter().chain(censored);
-        names.extend(suffixes.map(|suffix| format!("{}{}", metric.name, suffix.name)));
+        names.extend(suffixes.map(|suffix| column_name(metric.name) + suffix.name));
     }
     names
 }
@@ -265,7 +318,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let metrics = results.without_unused(results.all_metrics());
     let keys = [&SIZE_KEYS[..], &RUN_KEYS].concat();
     let names = column_names(&keys, &metrics, &POINT_SUFFIXES[..1]);
-    let mut table = Table::new(results, &names, out)?;
+    let mut table = Table::with_results_first(Axes::of(results), &names, out)?;
 
     for (number, point) in results.points.iter().enumerate() {
         let point_cells = identifying_cells(&point.study.name, &point.scenario, &point.policy);
@@ -407,7 +460,15 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
     let mut names = column_names(&DETAIL_KEYS, &[], &[]);
     names.extend(columns.iter().map(|column| column.name.to_owned()));
     names.extend(column_names(&SERVER_NAME_KEYS[..name_count], &[], &[]));
-    let mut table = Table::new(results, &names, out)?;
+
+    // In the time series, `servers` changes during a run, so that column cannot stand for an axis.
+    let mut axes = Axes::of(results);
+    for axis in &mut axes.columns {
+        if names.contains(&axis.header()) {
+            axis.repeated_size = None;
+        }
+    }
+    let mut table = Table::start(axes, &[], &names, out)?;
 
     for (number, point, run, part) in rows() {
         let mut cells = vec![point.policy.clone(), run.replication.to_string()];

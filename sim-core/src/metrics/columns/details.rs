@@ -80,7 +80,7 @@ columns! {
     /// The node's requests of the window for which the client timed out.
     timed_out: "requests" = node.measured.count(RequestOutcome::TimedOut);
     /// The node's requests of the window that got an error response.
-    failed: "requests" = node.measured.count(RequestOutcome::Failed);
+    error_responses: "requests" = node.measured.count(RequestOutcome::Failed);
     /// The node's requests of the window that were lost in a crash, or found no load balancer.
     lost: "requests" = node.measured.count(RequestOutcome::Lost);
     /// The node's requests of the window that were in flight at the end of the run.
@@ -144,7 +144,7 @@ columns! {
     /// Requests that timed out in the interval.
     timed_out: "requests" = bin.counts.count(RequestOutcome::TimedOut);
     /// Requests that got an error response in the interval.
-    failed: "requests" = bin.counts.count(RequestOutcome::Failed);
+    error_responses: "requests" = bin.counts.count(RequestOutcome::Failed);
     /// Requests that were lost in a crash, or found no load balancer, in the interval.
     lost: "requests" = bin.counts.count(RequestOutcome::Lost);
     /// Attempts sent in the interval.
