@@ -4,8 +4,10 @@
 //! results directory. Its result is a [journal](crate::journal). Another program, such as SSH or
 //! Dask, carries both, chooses the worker and retries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,16 +16,18 @@ use sim_core::config::{Arrivals, CustomPolicy};
 
 use crate::digest::file_digest;
 use crate::error::{StoreError, io_error};
-use crate::execute::Executor;
+use crate::execute::{Executor, Progress};
+use crate::journal::{Journal, parse_line};
 use crate::load::Loader;
 use crate::results::Inputs;
-use crate::runs::{RunId, Runs};
+use crate::runs::{RunId, Runs, StoredRun};
 use crate::simulate::Task;
 use crate::sweep::identity::ENGINE;
 use crate::sweep::plan::{Part, Plan};
 
-/// The least estimated work of a batch. It is much more than it takes to start a batch.
-const MIN_COST_NS: u64 = 2_000_000_000;
+/// The least estimated work of a batch, unless workers would stay idle. On Dask, a batch has an
+/// overhead of about 0.26 s.
+const MIN_COST_NS: u64 = 10_000_000_000;
 /// A long sweep gets larger batches rather than more, because each batch repeats the inputs.
 const MAX_BATCHES: u64 = 2_000;
 
@@ -35,36 +39,108 @@ pub struct Batch {
     part: Part,
     /// The path of each trace that the runs replay, by its name in the scenario.
     traces: BTreeMap<String, PathBuf>,
-    /// The estimated time of each run in nanoseconds, by the run's key in the journal.
-    pub runs: BTreeMap<String, u64>,
+    /// The keys of the runs in the journal.
+    runs: BTreeSet<String>,
 }
 
-/// Returns batches for the runs of `plan` that have no successful result in `directory`, with the
-/// longest runs first.
-///
-/// # Errors
-/// Fails if a journal cannot be read.
-pub fn split(plan: &Plan, directory: &Path) -> Result<Vec<Batch>, StoreError> {
-    let mut saved = Runs::read(plan, &[directory], |_| true)?;
-    saved.finished.retain(|_, run| run.outcome.is_ok());
-    let missing = saved.missing(plan);
+/// Splits the runs `ids` of `plan` into batches. If there are enough runs, each of the `workers`
+/// gets at least one batch.
+pub fn split(plan: &Plan, ids: &[RunId], workers: usize) -> Vec<Batch> {
+    let costs_ns: Vec<_> = ids.iter().map(|id| cost_ns(plan, *id)).collect();
+    let ranges = group_by_cost(&costs_ns, workers).into_iter();
+    ranges.map(|range| Batch::new(plan, &ids[range])).collect()
+}
 
-    let cost_ns = |id: &RunId| plan.specs[id.spec as usize].job.cost_ns;
-    let total_ns = missing.iter().map(cost_ns).fold(0, u64::saturating_add);
-    let target_ns = MIN_COST_NS.max(total_ns / MAX_BATCHES);
+/// Returns the estimated time of a run.
+fn cost_ns(plan: &Plan, id: RunId) -> u64 {
+    plan.specs[id.spec as usize].job.cost_ns
+}
+
+/// Returns the indices of the runs of each batch, given the cost of each run in descending order.
+fn group_by_cost(costs_ns: &[u64], workers: usize) -> Vec<Range<usize>> {
+    let mut remaining_ns = costs_ns.iter().copied().fold(0, u64::saturating_add);
+    let full_batch_ns = MIN_COST_NS.max(remaining_ns / MAX_BATCHES);
 
     let mut batches = Vec::new();
     let mut start = 0;
     let mut batch_ns = 0;
-    for (index, id) in missing.iter().enumerate() {
-        batch_ns = cost_ns(id).saturating_add(batch_ns);
-        if batch_ns >= target_ns || index + 1 == missing.len() {
-            batches.push(Batch::new(plan, &missing[start..=index]));
-            start = index + 1;
+    for (end, run_ns) in (1..).zip(costs_ns) {
+        batch_ns = run_ns.saturating_add(batch_ns);
+        let idle_workers = workers.saturating_sub(batches.len()).max(1);
+        let target_ns = full_batch_ns.min(remaining_ns / idle_workers as u64);
+        if batch_ns >= target_ns || end == costs_ns.len() {
+            batches.push(start..end);
+            remaining_ns = remaining_ns.saturating_sub(batch_ns);
+            start = end;
             batch_ns = 0;
         }
     }
-    Ok(batches)
+    batches
+}
+
+/// Checks the runs that workers return, and saves them.
+pub struct Receiver<'a> {
+    plan: &'a Plan,
+    journal: &'a Journal,
+    progress: &'a Progress,
+    /// The runs that have not been saved yet, by their keys in the journal.
+    pub missing: BTreeMap<String, RunId>,
+    /// The number of runs that had a valid checksum, but were refused as malformed.
+    pub malformed: u64,
+}
+
+impl<'a> Receiver<'a> {
+    /// Creates a receiver for the runs `ids` of `plan`. In `progress`, all other runs count as finished.
+    pub fn new(
+        plan: &'a Plan,
+        ids: &[RunId],
+        journal: &'a Journal,
+        progress: &'a Progress,
+    ) -> Self {
+        progress.runs.store(plan.run_count(), Relaxed);
+        progress
+            .finished
+            .store(plan.run_count() - ids.len() as u64, Relaxed);
+
+        let mut missing = BTreeMap::new();
+        for &id in ids {
+            missing.insert(plan.specs[id.spec as usize].run_key(id.replication), id);
+            progress.cost_ns.fetch_add(cost_ns(plan, id), Relaxed);
+        }
+        Self {
+            plan,
+            journal,
+            progress,
+            missing,
+            malformed: 0,
+        }
+    }
+
+    /// Saves a line of a worker's output if it is a well-formed run that is still missing. Skips any
+    /// other line, such as a duplicate or the greeting of a remote shell.
+    ///
+    /// # Errors
+    /// Fails if the journal cannot be written.
+    pub fn receive(&mut self, line: &[u8]) -> Result<(), StoreError> {
+        let Some((key, value)) = parse_line(line) else {
+            return Ok(());
+        };
+        let Some(&id) = self.missing.get(key) else {
+            return Ok(());
+        };
+        if StoredRun::decode(value, self.plan, id).is_none() {
+            self.malformed += 1;
+            return Ok(());
+        }
+
+        self.journal.append_json(key, value)?;
+        self.missing.remove(key);
+        self.progress.finished.fetch_add(1, Relaxed);
+        self.progress
+            .done_ns
+            .fetch_add(cost_ns(self.plan, id), Relaxed);
+        Ok(())
+    }
 }
 
 impl Batch {
@@ -78,13 +154,13 @@ impl Batch {
                 ..Part::default()
             },
             traces: BTreeMap::new(),
-            runs: BTreeMap::new(),
+            runs: BTreeSet::new(),
         };
 
         for id in ids {
             let spec = &plan.specs[id.spec as usize];
             let key = spec.run_key(id.replication);
-            batch.runs.insert(key, spec.job.cost_ns);
+            batch.runs.insert(key);
             let combination = plan.points[spec.point].combination;
             batch.part.combinations.insert(combination);
             if let Arrivals::Trace(trace) = &spec.scenario.workload.arrivals
@@ -137,7 +213,7 @@ impl Batch {
         let mut ids = Runs::default().missing(&plan);
         ids.retain(|id| {
             let key = plan.specs[id.spec as usize].run_key(id.replication);
-            self.runs.contains_key(&key)
+            self.runs.contains(&key)
         });
         if ids.len() != self.runs.len() {
             return Err(other_build());
@@ -169,4 +245,40 @@ fn version_error(engine: &str) -> UserError {
     UserError::new("this worker has another build of lbsim")
         .with_note(format!("the sweep has {engine}, and the worker {ENGINE}"))
         .with_help("install the same build on every machine")
+}
+
+#[cfg(test)]
+mod tests {
+    use sim_core::util::time::SECOND;
+
+    use super::*;
+
+    /// Returns the number of runs in each batch, given the cost of each run in seconds.
+    fn batch_sizes(costs_s: &[u64], workers: usize) -> Vec<usize> {
+        let costs_ns: Vec<_> = costs_s.iter().map(|cost_s| cost_s * SECOND).collect();
+        group_by_cost(&costs_ns, workers)
+            .iter()
+            .map(Range::len)
+            .collect()
+    }
+
+    #[test]
+    fn a_batch_has_ten_seconds_of_work() {
+        assert_eq!(batch_sizes(&[1; 31], 2), [10, 10, 10, 1]);
+        assert_eq!(batch_sizes(&[100, 10, 9, 1, 1, 1], 2), [1, 1, 2, 2]);
+    }
+
+    #[test]
+    fn batches_shrink_only_if_workers_would_be_idle() {
+        assert_eq!(batch_sizes(&[1; 40], 4), [10; 4]);
+        assert_eq!(batch_sizes(&[1; 40], 5), [8; 5]);
+        assert_eq!(batch_sizes(&[1; 5], 4), [2, 1, 1, 1]);
+        assert_eq!(batch_sizes(&[1; 3], 100), [1; 3]);
+    }
+
+    #[test]
+    fn batches_grow_beyond_two_thousand_of_them() {
+        assert_eq!(batch_sizes(&vec![10; 2_000], 2).len(), 2_000);
+        assert_eq!(batch_sizes(&vec![10; 2_002], 2).len(), 1_001);
+    }
 }

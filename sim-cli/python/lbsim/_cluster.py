@@ -3,8 +3,9 @@
 import contextlib
 import json
 import os
-import secrets
+import shlex
 import socket
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -17,56 +18,113 @@ _POLL_INTERVAL = 0.1
 _EMBEDDED_PREFIX = "lbsim:"
 
 
-def simulate(executor, file, changes, out, threads):
-    """Executes the runs of a sweep that `out` lacks, and saves each batch there as it arrives."""
-    lines = lbsim._call("sweep", file, "--batches", "--out", out, *changes).split("\n")
-    batches = [json.loads(line) for line in lines if line]
-    if not batches:
-        return
+def call(executor, threads, command, file, *options):
+    """Like `lbsim._call`, but passes `--via`, so that `executor` simulates, and lbsim checks and saves the replies."""
+    with lbsim._temporary_directory() as folder, contextlib.closing(Exchange(folder, executor, threads)) as exchange:
+        via_options = lbsim._options({"via": exchange.format_command(), "via_workers": count_workers(executor)})
+        try:
+            lbsim._call(command, file, *options, *via_options, on_poll=exchange.poll)
+        except lbsim.Error as error:
+            cause = exchange.failure
+            if cause is None:
+                raise
+            reason = str(cause) if isinstance(cause, lbsim.Error) else f"the executor raised {cause!r}"
+            raise lbsim.Error(f"{reason}\n{error}", error.errors) from cause
 
-    path = Path(out, "journal", f"sweep-{secrets.token_hex(8)}.jsonl")
-    path.parent.mkdir(exist_ok=True)
-    total = sum(len(batch["runs"]) for batch in batches)
-    done = 0
 
-    def show_progress():
-        if "--quiet" not in changes:
-            print(f"\r{done} of {total} runs done", end="\n" if done == total else "", file=sys.stderr, flush=True)
+class Exchange:
+    """The counterpart of _relay.py, which reads the batches and writes the replies."""
 
-    with path.open("xb") as journal, contextlib.closing(execute(executor, batches, threads)) as results:
-        show_progress()
-        for runs in results:
-            journal.write(runs)
-            journal.flush()
-            os.fsync(journal.fileno())
-            done += runs.count(b"\n")
-            show_progress()
+    def __init__(self, folder, executor, threads):
+        self.batches = Path(folder, "batches")
+        self.replies = Path(folder, "replies")
+        self.end = Path(folder, "end")
+        self.replies.touch()
+        #: The exception that has stopped the executor, if any.
+        self.failure = None
+        self._journals = self._execute(executor, threads)
+
+    def _execute(self, executor, threads):
+        while not self.batches.exists():
+            yield b""
+        yield from execute(executor, self.batches.read_bytes().splitlines(), threads)
+
+    def format_command(self):
+        """Returns the shell command that starts the relay."""
+        words = [sys.executable, "-I", Path(__file__).with_name("_relay.py"), self.batches, self.replies, self.end]
+        join = subprocess.list2cmdline if os.name == "nt" else shlex.join
+        return join(map(str, words))
+
+    def poll(self):
+        """Passes on the replies that have arrived, and ends the relay after the last of them."""
+        try:
+            with self.replies.open("ab") as replies:
+                replies.write(next(self._journals))
+        except StopIteration:
+            self.end.touch()
+        except Exception as error:
+            # Raising the error now would kill lbsim before it has saved the earlier replies.
+            self.failure = error
+            self.close()
+
+    def close(self):
+        """Cancels the unfinished batches."""
+        self._journals.close()
+
+
+def is_dask(executor):
+    return hasattr(executor, "scatter")
+
+
+def count_workers(executor):
+    """Returns the number of tasks that `executor` runs concurrently, or None if that is unknown."""
+    if is_dask(executor):
+        # An adaptive cluster has no workers until it gets tasks.
+        return sum(executor.nthreads().values()) or None
+    return getattr(executor, "_max_workers", None)
 
 
 def execute(executor, batches, threads=1):
-    """Yields the journal of each batch as it finishes. After an error, cancels the other batches."""
-    paths = {path for batch in batches for path in batch["traces"].values()}
+    """Submits `batches`, which are JSON. After each poll, yields the journals that have arrived, as bytes.
+
+    After an error, cancels the unfinished batches.
+    """
+    paths = {path for batch in batches for path in json.loads(batch)["traces"].values()}
     traces = {path: Path(path).read_bytes() for path in paths if not path.startswith(_EMBEDDED_PREFIX)}
 
-    is_dask = hasattr(executor, "scatter")
     # Dask would otherwise share tasks between calls, and keep their results in memory.
-    options = {"pure": False} if is_dask else {}
+    options = {"pure": False} if is_dask(executor) else {}
     # Dask sends the result of a task to each worker only once, and restores it if a worker dies.
-    if traces and is_dask:
+    if traces and is_dask(executor):
         traces = executor.submit(dict, traces, **options)
 
     pending = []
     try:
         for batch in batches:
-            pending.append(executor.submit(run_batch, json.dumps(batch), traces, threads, **options))
+            pending.append(executor.submit(run_batch, batch, traces, threads, **options))
+
         while pending:
             time.sleep(_POLL_INTERVAL)
-            for future in [future for future in pending if future.done()]:
-                yield future.result()
-                pending.remove(future)
+            journals, errors = take_finished(pending)
+            yield b"".join(journals)
+            if errors:
+                raise errors[0]
     finally:
         for future in reversed(pending):
             future.cancel()
+
+
+def take_finished(pending):
+    """Removes the finished futures from the list `pending`. Returns their results and their exceptions."""
+    results = []
+    errors = []
+    for future in [future for future in pending if future.done()]:
+        pending.remove(future)
+        try:
+            results.append(future.result())
+        except Exception as error:
+            errors.append(error)
+    return results, errors
 
 
 def run_batch(text, traces, threads):

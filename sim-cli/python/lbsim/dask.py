@@ -1,7 +1,6 @@
 """Runs a sweep on a Dask cluster: lbsim sweep ... --via 'python -m lbsim.dask ADDRESS'"""
 
 import argparse
-import json
 import sys
 
 from distributed import Client
@@ -13,7 +12,7 @@ if __name__ == "__main__":
     parser.add_argument("address", help="the address of the scheduler")
     with Client(parser.parse_args().address) as client:
         try:
-            for runs in _cluster.execute(client, [json.loads(line) for line in sys.stdin.buffer]):
+            for runs in _cluster.execute(client, sys.stdin.buffer.readlines()):
                 sys.stdout.buffer.write(runs)
                 sys.stdout.buffer.flush()
         except Error as error:

@@ -1,5 +1,9 @@
 //! Tests of `lbsim sweep --via` and `lbsim work`. The worker runs in a directory without the inputs.
 
+use lbsim_runner::digest::digest;
+use lbsim_runner::sweep::identity::ENGINE;
+use serde_json::{Value, json};
+
 use crate::support::sandbox::{SILENT, SWEEP, Sandbox, assert_contains, run};
 
 const TRACE: &str = "time,status,latency_ms\n1800000000.0,200,5\n1800000000.1,200,5\n\
@@ -32,10 +36,11 @@ fn a_lost_run_is_reported_and_is_the_only_one_to_be_repeated() {
 #[test]
 fn a_worker_refuses_the_batch_of_another_build() {
     let sandbox = Sandbox::new(SWEEP);
-    for edit in [r#"s/"engine":"/&9/"#, r#"s/"runs":{"/&9/"#] {
+    for edit in [r#"s/"engine":"/&9/"#, r#"s/"runs":\["/&9/"#] {
         let (code, _, stderr) = sweep_via(&sandbox, "", &format!("sed '{edit}' | work"));
         assert_eq!((code, sandbox.journal("out").len()), (75, 0));
         assert_contains(&stderr, &["another build"]);
+        assert!(!stderr.contains("are saved"), "{stderr}");
     }
 }
 
@@ -51,4 +56,80 @@ fn a_worker_needs_an_equal_copy_of_the_trace() {
 
     assert_eq!(sweep_via(&sandbox, trace, "cp ../a.csv .; work"), SILENT);
     assert!(sandbox.results("out") == sandbox.results("whole"));
+}
+
+/// Replaces the value at the JSON `pointer` in a line of a journal, and corrects the checksum.
+fn forge(line: &str, pointer: &str, value: Value) -> String {
+    let [key, _, mut run]: [Value; 3] = serde_json::from_str(line).expect("an entry");
+    *run.pointer_mut(pointer).expect(pointer) = value;
+    let checksum = digest(run.to_string().as_bytes());
+    format!("[{key},\"{checksum}\",{run}]\n")
+}
+
+#[test]
+fn a_malformed_run_is_neither_saved_nor_reused() {
+    let sandbox = Sandbox::new(&format!(
+        "set.faults = [{{ at = '150ms', crash = {{}} }}]\n\
+         set.requests = [{{ name = 'a', share = '10%', service_time.constant.mean = '1ms' }}]\n{SWEEP}"
+    ));
+    sandbox.sweep("whole --details");
+
+    let edits = [
+        ("", json!({})),
+        ("/details", Value::Null),
+        ("/details", json!("AAAA")),
+        ("/outcome/Ok/metrics", json!([])),
+        ("/outcome/Ok/kinds", json!([])),
+        ("/outcome/Ok/kinds/0/metrics", json!([])),
+        ("/outcome/Ok/histograms/0/bytes", json!("AAAA")),
+        ("/outcome/Ok/histograms/0/max_ns", json!(1)),
+        ("/outcome/Ok/incident/afterward/bad", json!([])),
+        ("/outcome/Ok/incident/timeline/errors", json!([])),
+        // This run stays well-formed.
+        ("/cost/threads", json!(7)),
+    ];
+    let mut reply = String::new();
+    for (line, (pointer, value)) in sandbox.journal("whole").iter().zip(edits) {
+        reply += &forge(line, pointer, value);
+    }
+    sandbox.write("reply", &reply);
+
+    let (code, _, stderr) = sweep_via(&sandbox, "--details", "cat ../reply");
+    assert_eq!((code, sandbox.journal("out").len()), (75, 1), "{stderr}");
+    assert_contains(&stderr, &["refused 10 malformed runs", "saved in `out`"]);
+
+    sandbox.write("out/journal/copied.jsonl", &reply);
+    sandbox.sweep("out --details");
+    assert!(sandbox.results("out") == sandbox.results("whole"));
+}
+
+#[test]
+fn batches_and_replies_can_end_with_crlf() {
+    let sandbox = Sandbox::new(SWEEP);
+    let to_crlf = "sed 's/$/\r/'";
+    assert_eq!(
+        sweep_via(&sandbox, "", &format!("{to_crlf} | work | {to_crlf}")),
+        SILENT
+    );
+    assert_eq!(sandbox.journal("out").len(), 18);
+}
+
+#[test]
+fn combining_shards_reports_the_runs_of_another_engine() {
+    let sandbox = Sandbox::new(SWEEP);
+    assert_eq!(sandbox.stdout("--version"), format!("lbsim {ENGINE}\n"));
+    sandbox.shard("0/2", "out");
+
+    let mut foreign = String::new();
+    for line in sandbox.journal("out") {
+        // Another engine also gives its runs other keys.
+        foreign += &forge(&line, "/engine", json!("0.0.7 abc")).replacen('"', "\"0", 1);
+    }
+    sandbox.write("out/journal/foreign.jsonl", &foreign);
+
+    let expected = "ignoring 9 saved runs of lbsim 0.0.7 abc";
+    sandbox.assert_rejects("sweep out", expected);
+    let combine = || run(&mut sandbox.command("sweep sweep.toml --quiet --out out"));
+    assert_contains(&combine().2, &[expected, ENGINE]);
+    assert_eq!(combine(), SILENT);
 }

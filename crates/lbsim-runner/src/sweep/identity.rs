@@ -13,7 +13,7 @@ use crate::digest::{file_digest, value_digest};
 
 /// The version of the format in which the journal stores a run. The version is part of every ID, so
 /// runs in an older format are not reused.
-const SCHEMA: u32 = 8;
+const SCHEMA: u32 = 9;
 
 /// The version of lbsim and a digest of the engine's source. It is part of every ID, so results of
 /// different engines are never mixed.

@@ -1,108 +1,117 @@
 //! `lbsim sweep --via COMMAND`: hands the missing runs to a command, and saves the runs that it prints.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Seek, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::Ordering::Relaxed;
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_report::format::number::pluralize;
-use lbsim_runner::batch::{self, Batch};
+use lbsim_runner::batch::{self, Batch, Receiver};
 use lbsim_runner::execute::Progress;
-use lbsim_runner::journal::{Journal, parse_line};
+use lbsim_runner::journal::Journal;
+use lbsim_runner::runs::find_missing;
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::UserError;
 
 use crate::error::CliError;
 use crate::terminal::progress::run_with_progress;
 
-/// Writes each batch as one line of JSON. Fails if `output` fails.
-pub fn write_batches(batches: &[Batch], mut output: impl Write) -> io::Result<()> {
-    for batch in batches {
-        writeln!(output, "{}", serde_json::to_string(batch)?)?;
-    }
-    Ok(())
-}
+/// The number of workers that a shell command is assumed to have. With fewer workers, the extra
+/// batches cost about 4 s in all. With more, a sweep that leaves some of them idle takes about 10 s.
+pub const ASSUMED_WORKERS: usize = 16;
 
 /// Lets the shell command `command` execute the runs that the results directory `out` lacks.
+/// `workers` is the number of batches that the command can execute concurrently.
 ///
 /// # Errors
 /// The command ends without returning every run, or the journal cannot be read or written.
-pub fn execute(command: &str, plan: &Plan, out: &Path, is_quiet: bool) -> Result<(), CliError> {
-    let batches = batch::split(plan, out)?;
-    if batches.is_empty() {
+pub fn execute(
+    command: &str,
+    workers: usize,
+    plan: &Plan,
+    out: &Path,
+    is_quiet: bool,
+) -> Result<(), CliError> {
+    let missing = find_missing(plan, out)?;
+    if missing.is_empty() {
         return Ok(());
     }
 
     let journal = Journal::create(out, plan.retention)?;
-    let mut child = start(command, &batches)?;
+    let mut child = start(command, &batch::split(plan, &missing, workers))?;
     let output = BufReader::new(child.stdout.take().expect("a pipe"));
 
-    let mut missing: BTreeMap<_, _> = batches.into_iter().flat_map(|batch| batch.runs).collect();
-    let progress = Progress {
-        runs: plan.run_count().into(),
-        finished: (plan.run_count() - missing.len() as u64).into(),
-        cost_ns: missing.values().sum::<u64>().into(),
-        ..Progress::default()
-    };
-    let save = || save_runs(output, &mut missing, &journal, &progress);
+    let progress = Progress::default();
+    let mut receiver = Receiver::new(plan, &missing, &journal, &progress);
     if is_quiet {
-        save()?;
+        save_runs(output, &mut receiver)?;
     } else {
-        run_with_progress(&progress, save)?;
+        run_with_progress(&progress, || save_runs(output, &mut receiver))?;
     }
+    journal.flush()?;
 
     let status = child.wait()?;
-    if missing.is_empty() {
+    if receiver.missing.is_empty() {
         return Ok(());
     }
-    let count = pluralize(missing.len() as u64, "run");
-    let error = UserError::new(format!("the command of --via did not return {count}"))
-        .with_note(format!("it ended with {status}"))
-        .with_help("finished runs are saved; run the same command again to resume");
+
+    let lost = pluralize(receiver.missing.len() as u64, "run");
+    let mut error = UserError::new(format!("the workers did not return {lost}"));
+    if receiver.malformed > 0 {
+        let malformed = pluralize(receiver.malformed, "malformed run");
+        error = error.with_note(format!("lbsim refused {malformed}"));
+    }
+    if !status.success() {
+        error = error.with_note(format!("the command of --via ended with {status}"));
+    }
+    let has_saved_runs = plan.run_count() > receiver.missing.len() as u64;
+    if has_saved_runs {
+        let help = format!(
+            "finished runs are saved in `{}`; run the same command again to resume",
+            out.display()
+        );
+        error = error.with_help(help);
+    }
     Err(CliError::new(EXIT_TEMPORARY, error))
 }
 
-/// Starts `command` in a shell, with the batches as its standard input.
+/// Starts `command` in a shell. Its standard input has one line of JSON per batch.
 fn start(command: &str, batches: &[Batch]) -> io::Result<Child> {
     let mut input = tempfile::tempfile()?;
-    write_batches(batches, &input)?;
+    for batch in batches {
+        writeln!(input, "{}", serde_json::to_string(batch)?)?;
+    }
     input.rewind()?;
 
-    let [shell, option] = if cfg!(windows) {
-        ["cmd", "/C"]
-    } else {
-        ["sh", "-c"]
-    };
-    Command::new(shell)
-        .args([option, command])
+    prepare_shell(command)
         .stdin(input)
         .stdout(Stdio::piped())
         .spawn()
 }
 
-/// Moves each run in `output` from `missing` to the journal. Skips any other line, such as a damaged
-/// run or the greeting of a remote shell.
-fn save_runs(
-    output: impl BufRead,
-    missing: &mut BTreeMap<String, u64>,
-    journal: &Journal,
-    progress: &Progress,
-) -> Result<(), CliError> {
+#[cfg(not(windows))]
+fn prepare_shell(command: &str) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", command]);
+    shell
+}
+
+#[cfg(windows)]
+fn prepare_shell(command: &str) -> Command {
+    use std::os::windows::process::CommandExt as _;
+
+    // `arg` would escape quotes with backslashes, which cmd.exe does not understand.
+    let mut shell = Command::new("cmd");
+    shell.raw_arg(format!("/S /C \"{command}\""));
+    shell
+}
+
+/// Passes each line of `output` to `receiver`.
+fn save_runs(output: impl BufRead, receiver: &mut Receiver<'_>) -> Result<(), CliError> {
     for line in output.split(b'\n') {
         let mut line = line?;
         line.push(b'\n');
-        let Some((key, value)) = parse_line(&line) else {
-            continue;
-        };
-        let Some(cost_ns) = missing.remove(key) else {
-            continue;
-        };
-
-        journal.append_json(key, value)?;
-        progress.finished.fetch_add(1, Relaxed);
-        progress.done_ns.fetch_add(cost_ns, Relaxed);
+        receiver.receive(&line)?;
     }
-    Ok(journal.flush()?)
+    Ok(())
 }

@@ -185,7 +185,7 @@ fn all_excerpts_of_a_page_are_rewritten() {
     follow(&sandbox.path("guide.md"), |_, _| None, Excerpts::Rewrite);
     assert_eq!(
         sandbox.read("guide.md"),
-        page.replace('0', env!("CARGO_PKG_VERSION"))
+        page.replace('0', lbsim_runner::sweep::identity::ENGINE)
     );
 }
 
