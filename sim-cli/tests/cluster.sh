@@ -107,7 +107,8 @@ run_parallel() {
     after 5 kill -KILL $!
     sh sweep.sh &
     sweep=$!
-    after 10 wait_for 'pkill -KILL --newest -x lbsim'
+    # The driver is also called lbsim, so only the whole command line identifies a worker.
+    after 10 wait_for 'pkill -KILL --newest --full --exact "lbsim work"'
     # Removing the address first keeps the peer from learning that the machine is gone.
     after 15 ip address del 10.0.0.2/32 dev lo
     kill -KILL $second

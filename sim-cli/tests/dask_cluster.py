@@ -1,12 +1,14 @@
-"""Checks the Dask example of docs/guides/several-machines.md on a real cluster, on loopback.
+"""Checks the Dask examples of docs/guides/several-machines.md on a real cluster, on loopback.
 
-The workers run in an empty directory, and one is killed in the middle of a batch. The CSV files must
-still be byte-identical to those from one machine. Run this test with `cargo xtask dask`.
+The workers run in an empty directory. The results must be byte-identical to those from one machine.
+`cargo xtask wheel-test` runs this test. `cargo xtask dask` adds `--faults`, which makes the runs
+longer, kills the driver, and then kills a worker in the middle of a batch.
 """
 
 import contextlib
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -22,16 +24,16 @@ TESTS = Path(__file__).resolve().parent
 GUIDE = TESTS.parents[1] / "docs/guides/several-machines.md"
 # The directory in which the example saves its runs.
 RESULTS = Path("out/my-sweep")
-# The sweep has 6 points, and is long enough for several batches.
+# The sweep has 6 points.
 REPLICATIONS = 4
 RUNS = 6 * REPLICATIONS
 
 
-def write_sweep():
-    """Writes my-sweep.toml, with runs that last long enough to be interrupted."""
+def write_sweep(duration):
+    """Writes my-sweep.toml, with runs of the given simulated duration."""
     shutil.copy(TESTS / "base.toml", ".")
     sweep = (TESTS / "sweep.toml").read_text(encoding="utf-8")
-    settings = f'replications = {REPLICATIONS}\nset.duration = "100s"'
+    settings = f'replications = {REPLICATIONS}\nset.duration = "{duration}"'
     Path("my-sweep.toml").write_text(re.sub("(?m)^replications.*", settings, sweep), encoding="utf-8")
 
 
@@ -53,58 +55,90 @@ def start_cluster():
     )
 
 
-def count_finished_runs():
-    """Returns the number of distinct runs in the journals."""
-    keys = set()
-    for journal in RESULTS.glob("journal/*"):
-        keys.update(line.split(b",")[0] for line in journal.read_bytes().splitlines())
-    return len(keys)
+def count_saved_runs():
+    """Returns the number of runs in each journal, in ascending order."""
+    return sorted(journal.read_bytes().count(b"\n") for journal in RESULTS.glob("journal/*"))
 
 
-def kill_busy_worker():
-    """Kills a worker that is running a batch. Returns whether there was such a worker."""
-    for process in psutil.Process().children(recursive=True):
-        with contextlib.suppress(psutil.NoSuchProcess):
-            if process.name() == "lbsim" and "work" in process.cmdline():
-                # Pausing the batch keeps it from finishing before its worker dies.
-                process.suspend()
-                process.parent().kill()
-                return True
-    return False
+def start_example(address):
+    return subprocess.Popen([sys.executable, "-c", read_example(address)])
 
 
-def run_example_and_kill_worker():
-    """Runs the example, and kills one worker after a quarter of the runs."""
+def pause_batch(driver):
+    """Waits until a worker runs a batch, and keeps that batch from finishing. Returns its process."""
+    while driver.poll() is None:
+        for process in psutil.Process().children(recursive=True):
+            with contextlib.suppress(psutil.NoSuchProcess):
+                if process.name() == "lbsim" and "work" in process.cmdline():
+                    process.suspend()
+                    return process
+        time.sleep(0.01)
+    raise AssertionError("the example ended before a batch was paused")
+
+
+def kill_driver(address):
+    """Starts the example, and kills it once it has saved some of the runs."""
+    driver = start_example(address)
+    batch = pause_batch(driver)
+    while not any(count_saved_runs()):
+        assert driver.poll() is None, "the example failed"
+        time.sleep(0.01)
+
+    driver.kill()
+    driver.wait()
+    batch.kill()
+    batch.wait()
+    assert sum(count_saved_runs()) < RUNS
+
+
+def kill_worker(address):
+    """Runs the example to its end, but kills one worker in the middle of a batch."""
+    driver = start_example(address)
+    pause_batch(driver).parent().kill()
+    assert driver.wait() == 0, "the example failed"
+
+
+def run_command(*options):
+    subprocess.run([lbsim.PROGRAM, "sweep", "my-sweep.toml", "--quiet", *options], check=True)
+
+
+def take_files():
+    """Removes the results, and returns their files by name, except for the times in cost.csv."""
+    files = {file.name: file.read_bytes() for file in RESULTS.glob("*.*") if file.name != "cost.csv"}
+    shutil.rmtree(RESULTS)
+    return files
+
+
+def check_results(expected, drivers):
+    # A driver that simulated a run itself would save that run in a further journal.
+    counts = count_saved_runs()
+    assert len(counts) == drivers and sum(counts) == RUNS, f"the journals have {counts} runs"
+    assert take_files() == expected, "the files differ from those of one machine"
+    print(f"All {len(expected)} files equal those of one machine. Runs per driver: {counts}")
+
+
+def main(has_faults):
+    write_sweep("100s" if has_faults else "300ms")
+    run_command("--out", RESULTS)
+    expected = take_files()
+    assert {"points.csv", "runs.csv", "report.html"} <= expected.keys()
+
     with tempfile.TemporaryDirectory() as empty, start_cluster() as cluster, Client(cluster) as client:
         client.run(os.chdir, empty)
-        example = subprocess.Popen([sys.executable, "-c", read_example(cluster.scheduler_address)])
-        while count_finished_runs() < RUNS // 4 or not kill_busy_worker():
-            assert example.poll() is None, "the example ended before a worker was killed"
-            time.sleep(0.01)
-        print(f"Killed a worker after {count_finished_runs()} of {RUNS} runs.")
+        address = cluster.scheduler_address
 
-        assert example.wait() == 0, "the example failed"
+        if has_faults:
+            kill_driver(address)
+            kill_worker(address)
+            check_results(expected, drivers=2)
+        else:
+            assert start_example(address).wait() == 0, "the example failed"
+            check_results(expected, drivers=1)
 
-
-def finish_sweep(directory):
-    """Runs the sweep on this machine. Returns its CSV files by name, except for the times in cost.csv."""
-    subprocess.run([lbsim.PROGRAM, "sweep", "my-sweep.toml", "--out", directory, "--quiet"], check=True)
-    return {file.name: file.read_bytes() for file in directory.glob("*.csv") if file.name != "cost.csv"}
-
-
-def main():
-    write_sweep()
-    expected = finish_sweep(Path("whole"))
-    assert {"points.csv", "runs.csv"} <= expected.keys()
-
-    run_example_and_kill_worker()
-    # The example would simulate a missing run itself, and save it in a second journal.
-    assert len(list(RESULTS.glob("journal/*"))) == 1, "the workers did not finish every run"
-
-    assert finish_sweep(RESULTS) == expected, "the CSV files differ from those of one machine"
-    print(f"All {len(expected)} CSV files equal those of one machine.")
+            run_command("--out", RESULTS, "--via", shlex.join([sys.executable, "-m", "lbsim.dask", address]))
+            check_results(expected, drivers=1)
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        main()
+        main(has_faults="--faults" in sys.argv)
