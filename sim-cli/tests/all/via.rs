@@ -34,6 +34,16 @@ fn a_lost_run_is_reported_and_is_the_only_one_to_be_repeated() {
 }
 
 #[test]
+fn details_that_exceed_the_memory_are_refused_before_a_worker_starts() {
+    // The results would need several terabytes.
+    Sandbox::new(SWEEP).assert_rejects(
+        "sweep --servers 900000,1000000 --balancers 1 --replications 10000 --rate 20/s \
+         --policy random --details --quiet --via false",
+        "--details needs about",
+    );
+}
+
+#[test]
 fn a_worker_refuses_the_batch_of_another_build() {
     let sandbox = Sandbox::new(SWEEP);
     for edit in [r#"s/"engine":"/&9/"#, r#"s/"runs":\["/&9/"#] {

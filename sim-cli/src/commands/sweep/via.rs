@@ -7,13 +7,15 @@ use std::process::{Child, Command, Stdio};
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_report::format::number::pluralize;
 use lbsim_runner::batch::{self, Batch, Receiver};
-use lbsim_runner::execute::Progress;
+use lbsim_runner::execute::{Executor, Progress};
 use lbsim_runner::journal::Journal;
 use lbsim_runner::runs::find_missing;
+use lbsim_runner::simulate::Task;
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::UserError;
 
 use crate::error::CliError;
+use crate::simulate::store_error;
 use crate::terminal::progress::run_with_progress;
 
 /// The number of workers that a shell command is assumed to have. With fewer workers, the extra
@@ -24,7 +26,8 @@ pub const ASSUMED_WORKERS: usize = 16;
 /// `workers` is the number of batches that the command can execute concurrently.
 ///
 /// # Errors
-/// The command ends without returning every run, or the journal cannot be read or written.
+/// The command ends without returning every run, the journal cannot be read or written, or the
+/// results of `--details` would not fit into memory.
 pub fn execute(
     command: &str,
     workers: usize,
@@ -32,12 +35,15 @@ pub fn execute(
     out: &Path,
     is_quiet: bool,
 ) -> Result<(), CliError> {
+    // The driver writes the tables, so a lack of memory would otherwise show only after all runs.
+    Task::new(plan, &Executor::new(None)).check_details_fit()?;
+
     let missing = find_missing(plan, out)?;
     if missing.is_empty() {
         return Ok(());
     }
 
-    let journal = Journal::create(out, plan.retention)?;
+    let journal = Journal::create(out, plan.retention).map_err(store_error)?;
     let mut child = start(command, &batch::split(plan, &missing, workers))?;
     let output = BufReader::new(child.stdout.take().expect("a pipe"));
 
@@ -48,7 +54,7 @@ pub fn execute(
     } else {
         run_with_progress(&progress, || save_runs(output, &mut receiver))?;
     }
-    journal.flush()?;
+    journal.flush().map_err(store_error)?;
 
     let status = child.wait()?;
     if receiver.missing.is_empty() {
@@ -111,7 +117,7 @@ fn save_runs(output: impl BufRead, receiver: &mut Receiver<'_>) -> Result<(), Cl
     for line in output.split(b'\n') {
         let mut line = line?;
         line.push(b'\n');
-        receiver.receive(&line)?;
+        receiver.receive(&line).map_err(store_error)?;
     }
     Ok(())
 }
