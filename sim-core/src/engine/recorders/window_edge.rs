@@ -14,7 +14,7 @@ pub(crate) struct WindowEdge {
     /// All events so far.
     pub(crate) begun: EventCounts,
     /// The events that are still in effect.
-    lasting: EventCounts,
+    pub(crate) lasting: EventCounts,
 }
 
 impl WindowEdge {
