@@ -5,12 +5,21 @@ use rayon::prelude::*;
 
 use super::healing::{generate, parse, seeds};
 use super::{is_campaign, is_sampled, run};
-use crate::config::Scenario;
+use crate::config::fault_schedule::CrashMode;
+use crate::config::{Fault, FaultKind, Scenario};
 
 /// The window includes the faults. The drain is fixed, because its default follows the timeouts.
 const TIMES: &str = "warmup = 0s\nduration = 40s\ndrain = 20s";
 /// `cargo test` runs this many seeds, which are those of the crashes and the hangs.
 const SAMPLED_SEEDS: usize = 6;
+
+/// Returns whether `fault` leaves connections open after it has ended.
+fn abandons_connections(fault: &Fault) -> bool {
+    let (FaultKind::Crash { mode, .. } | FaultKind::Flap { mode, .. }) = fault.kind else {
+        return false;
+    };
+    mode == CrashMode::Leak || mode == CrashMode::Unreachable
+}
 
 /// Lists the limits that `scenario` lacks, each with a value that no run reaches.
 ///
@@ -20,12 +29,15 @@ fn list_limits(scenario: &Scenario) -> Vec<&'static str> {
     let health = &scenario.health;
     let attempts = &scenario.workload.attempts;
     let retries = &attempts.retries;
+    // An abandoned connection waits for any timeout, however long, and is reset only if there is none.
+    let can_add_timeout =
+        attempts.has_timeout() || !scenario.faults.iter().any(abandons_connections);
     #[rustfmt::skip]
     let limits = [
         ("max_requests = 1000000", health.max_requests.is_none()),
         ("max_connections = 1000000", health.max_connections.is_none()),
-        ("workload.timeout = 1h", attempts.timeout_ns.is_none()),
-        ("workload.retries.attempt_timeout = 1h", retries.attempt_timeout_ns.is_none()),
+        ("workload.timeout = 1h", can_add_timeout && attempts.timeout_ns.is_none()),
+        ("workload.retries.attempt_timeout = 1h", can_add_timeout && retries.attempt_timeout_ns.is_none()),
         ("workload.retries.connect_timeout = 1h", retries.connect_timeout_ns.is_none()),
         ("workload.hedge.after = 1h", attempts.hedge.is_none()),
         ("servers.0.liveness = { interval = '1s', fall = 1000 }", scenario.servers[0].behavior.liveness.is_none()),
