@@ -25,6 +25,9 @@ jobs:
       - uses: actions/checkout@v4
       - uses: astral-sh/setup-uv@v6
       - run: rustup target add ${{ matrix.target }}
+      # The allocator of the static program is written in C.
+      - if: ${{ endsWith(matrix.target, '-musl') }}
+        run: sudo apt-get update && sudo apt-get install -y musl-tools
       - run: cargo xtask wheel
       # `publish` waits for all these jobs, so a program that does not start stops the release.
       - name: Start the program

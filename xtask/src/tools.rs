@@ -21,7 +21,7 @@ enum Source {
 /// The name that `steps.toml` uses for each tool, its source, and its package.
 ///
 /// Envoy comes from a third party's wheel because neither Debian nor conda-forge packages it.
-const TOOLS: [(&str, Source, &str); 15] = [
+const TOOLS: [(&str, Source, &str); 16] = [
     ("rustfmt", Source::RustupComponent, "rustfmt"),
     ("clippy", Source::RustupComponent, "clippy"),
     ("wasm32-wasip1", Source::RustupTarget, "wasm32-wasip1"),
@@ -33,6 +33,7 @@ const TOOLS: [(&str, Source, &str); 15] = [
     ("chromium", Source::Debian, "chromium"),
     ("git", Source::Debian, "git"),
     ("haproxy", Source::Debian, "haproxy"),
+    ("musl-gcc", Source::Debian, "musl-tools"),
     ("nginx", Source::Debian, "nginx"),
     ("npm", Source::Debian, "npm"),
     ("pngquant", Source::Debian, "pngquant"),
