@@ -29,6 +29,7 @@ impl ResponseReporter {
     /// The worker that has completed the request does not count as active, even if it takes the next
     /// one from the queue. Otherwise a node would send requests until a report says "full", and then get
     /// no further report: each busy moment would last until the next heartbeat.
+    #[inline]
     pub(crate) fn report(
         &mut self,
         params: &RunParams,
@@ -51,6 +52,7 @@ impl ResponseReporter {
     }
 
     /// Returns the signal that its server sends at `at_ns` in place of the true one.
+    #[inline]
     pub(crate) fn distort(
         &mut self,
         params: &RunParams,
