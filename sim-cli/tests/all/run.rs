@@ -209,3 +209,21 @@ fn the_log_has_the_believed_and_the_true_load() {
         .expect("an error");
     assert_eq!([&refused["server"], &refused["true_load"]], ["server0", ""]);
 }
+
+/// One of four servers refuses its requests for half of the run, so 12.5% fail, and 25% in a long run.
+#[test]
+fn a_bound_on_a_rising_error_rate_must_hold_for_the_rate_that_it_approaches() {
+    let sandbox = Sandbox::with_files(&[]);
+    for (bound, expected_code) in [
+        ("error_rate=<26%", 0),
+        ("error_rate=<24%", 1),
+        ("success_rate=>74%", 0),
+        ("success_rate=>76%", 1),
+    ] {
+        let (code, screen, _) = sandbox.lbsim(&format!(
+            "run --servers 4 --balancers 1 --rate 100 --policy round_robin --heartbeat off --warmup 0s \
+             --duration 20s --fault crash(at=10s) --replications 2 --set expect.{bound}"
+        ));
+        assert_eq!(code, expected_code, "{screen}");
+    }
+}
