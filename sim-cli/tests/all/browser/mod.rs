@@ -35,7 +35,7 @@ timeout = "1s"
 [policy.two_choices]
 "#;
 
-/// Replaces the policies of [`SCENARIO`], and adds a server that hangs for two seconds.
+/// Replaces the policies of [`SCENARIO`], and adds a server that hangs for two seconds and leaks its connections.
 const HANGS: &str = r#"
 [policy.haproxy]
 [policy.round_robin]
@@ -43,7 +43,7 @@ const HANGS: &str = r#"
 [[faults]]
 at = "4s"
 for = "2s"
-crash = { servers = "3..4", mode = "hang" }
+crash = { servers = "3..4", mode = "leak" }
 "#;
 
 /// A fault for [`SCENARIO`] that restarts its servers in pairs.
