@@ -168,6 +168,7 @@ impl<Id: Copy + PartialEq> Cpu<Id> {
     }
 
     /// Gives a free core to the next request. Returns `None` if there is nothing to schedule.
+    #[inline]
     pub fn next_action(&mut self, at_ns: Nanos) -> Option<CpuAction<Id>> {
         if self.waiting.is_empty() || self.running.len() as f64 >= self.params.cores {
             return None;
@@ -201,6 +202,7 @@ impl<Id: Copy + PartialEq> Cpu<Id> {
     }
 
     /// Ends the time slice of a request. Returns `None` if the request has no core.
+    #[inline]
     pub fn end_slice(&mut self, id: Id, at_ns: Nanos) -> Option<SliceEnd> {
         let task = self.release_core(id, at_ns)?;
         if task.cpu_ns == 0 {
