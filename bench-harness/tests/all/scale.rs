@@ -136,6 +136,23 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
 }
 
 #[test]
+fn the_command_of_the_readme_works_on_a_tiny_grid() {
+    let readme = read("README.md");
+    let prefix = concat!(
+        "$ cargo run --release -p ",
+        env!("CARGO_PKG_NAME"),
+        " -- scale "
+    );
+    let mut lines = readme.lines();
+    let options = lines.find_map(|line| line.strip_prefix(prefix)).unwrap();
+
+    let out = tempfile::tempdir().unwrap();
+    let (code, _, stderr) = scale(out.path(), &format!("{options} {TINY_GRID}"));
+    assert_eq!(code, 0, "{stderr}");
+    assert_eq!(read_rows(out.path()).len(), 4);
+}
+
+#[test]
 fn scale_measures_the_limit_of_the_host_beside_a_speedup() {
     let grid =
         "--workloads uniform --servers 10000 --nodes 4 --policies random --threads 2 --repeats 1";

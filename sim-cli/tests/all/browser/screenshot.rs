@@ -43,8 +43,11 @@ fn the_tour_shows_a_crash_report_that_spreads() {
 #[test]
 #[ignore = "needs chromium"]
 fn the_quick_start_writes_a_report() {
-    let mut lines = include_str!("../../../../README.md").lines();
-    let arguments = lines.find_map(|line| line.strip_prefix("$ cargo run --release -- "));
+    let readme = include_str!("../../../../README.md");
+    let (above_picture, _) = readme.split_once("report.png").expect("the picture");
+    let mut lines = above_picture.lines().rev();
+    let arguments = lines.find_map(|line| line.strip_prefix("$ lbsim "));
+
     let folder = tempfile::tempdir().expect("a folder");
     let mut page = open_report(folder.path(), arguments.expect("the quick start"));
     page.call("Emulation.setScrollbarsHidden", json!({ "hidden": true }));

@@ -19,7 +19,8 @@ enum Step<'p> {
     Save { name: &'p str, contents: &'p str },
     /// Copy a file of the repository, as with `cp`.
     Copy { from: &'p str, to: &'p str },
-    /// Run `lbsim`. The excerpt is the `text` block that directly follows the command.
+    /// Run `lbsim`. The excerpt is the `text` block that directly follows a `console` block, and
+    /// belongs to the last `lbsim` command there.
     Run {
         arguments: &'p str,
         excerpt: Option<&'p str>,
@@ -70,17 +71,15 @@ fn steps(page: &str) -> Vec<Step<'_>> {
                 ["\n\n", next, ..] => next.strip_prefix("text\n"),
                 _ => None,
             };
-            let mut commands = block
-                .lines()
-                .filter_map(|line| line.strip_prefix("$ "))
-                .peekable();
+            let mut commands = block.lines().filter_map(|line| line.strip_prefix("$ "));
             while let Some(command) = commands.next() {
                 if let ["cp", from, to] = command.split(' ').collect::<Vec<_>>()[..]
                     && from.starts_with("data/")
                 {
                     steps.push(Step::Copy { from, to });
                 }
-                let excerpt = excerpt.filter(|_| commands.peek().is_none());
+                let is_last = commands.clone().find_map(lbsim_arguments).is_none();
+                let excerpt = excerpt.filter(|_| is_last);
                 steps.extend(
                     lbsim_arguments(command).map(|arguments| Step::Run { arguments, excerpt }),
                 );
@@ -277,7 +276,7 @@ fn steps_are_found_in_code_blocks_and_tables() {
     let page = "```toml\n# a.toml\nseed = 1\n```\n\n```toml\n# Not a file.\n```\n\n\
                 | Run | `lbsim list keys` | `cargo bench` |\n\n\
                 ```console\n$ lbsim list keys > b.toml\n\
-                $ lbsim run b.toml\n```\n\n```text\nResult\n```\n";
+                $ lbsim run b.toml\n$ cargo test\n```\n\n```text\nResult\n```\n";
     let run = |arguments, excerpt| Step::Run { arguments, excerpt };
     let expected = [
         Step::Save {

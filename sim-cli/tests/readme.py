@@ -1,0 +1,120 @@
+"""Runs the installation commands and the Python code of the README and the tutorial.
+
+`cargo xtask wheel-test` starts this test in an empty virtual environment, and its later tests use the
+package that the README installs there. With `LBSIM_UPDATE=1`, the test redraws the tutorial's figure.
+all/docs/readme.rs checks the `lbsim` commands and their output.
+"""
+
+import contextlib
+import functools
+import importlib
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from unittest import mock
+
+ROOT = Path(__file__).resolve().parents[2]
+README = (ROOT / "README.md").read_text(encoding="utf-8")
+TUTORIAL = (ROOT / "docs/tutorial/first-sweep.md").read_text(encoding="utf-8")
+FIGURE = ROOT / "docs/figures/tutorial.svg"
+CONSTRAINTS = Path(__file__).resolve().with_name("constraints.txt")
+# Options that make each point of a sweep take milliseconds.
+SHORT = {"duration": "100ms", "warmup": "0s", "replications": 1}
+
+
+def find_command(page, pattern):
+    """Returns the words of the only command on a page that starts with a regular expression."""
+    [command] = re.findall(rf"(?m)^\$ ({pattern}.*)", page)
+    return shlex.split(command)
+
+
+def find_blocks(page, language):
+    """Returns the code blocks of a page in one language."""
+    return re.findall(f"```{language}\n(.*?)```", page, re.DOTALL)
+
+
+def run(command, directory=None):
+    subprocess.run(command, cwd=directory, stdout=subprocess.DEVNULL, check=True)
+
+
+def install_program():
+    """Installs lbsim below the current directory, and puts it first on the PATH."""
+    command = find_command(README, "cargo install")
+    assert command == find_command(TUTORIAL, "cargo install")
+
+    run([*command, "--root", Path.cwd()], ROOT)
+    assert Path("bin/lbsim").exists()
+    os.environ["PATH"] = f"{Path('bin').resolve()}{os.pathsep}{os.environ['PATH']}"
+
+
+def install_packages(page):
+    """Runs the pip command of a page in this virtual environment."""
+    command = find_command(page, "pip install")
+
+    # uv installs the libraries much faster than pip, which then only has to build lbsim.
+    libraries = [name for name in command[2:] if not name.startswith(".")]
+    run(["uv", "pip", "install", "--quiet", "--python", sys.executable, "--constraint", CONSTRAINTS.as_uri(), *libraries])
+    run([sys.executable, "-m", *command, "--build-constraint", CONSTRAINTS], ROOT)
+    importlib.invalidate_caches()
+
+
+def read_labels(figure):
+    """Returns the descriptions of the axes and the values in an SVG file. Unlike the layout, they do not depend on fonts."""
+    return re.findall('aria-label="(.*?)"', figure.read_text(encoding="utf-8"))
+
+
+def check_tutorial():
+    run(find_command(TUTORIAL, "lbsim new"))
+    [scenario] = find_blocks(TUTORIAL, "toml")
+    assert Path("shop.toml").read_text(encoding="utf-8").endswith(scenario), "the tutorial misquotes shop.toml"
+
+    run(find_command(TUTORIAL, "lbsim .* --out"))
+    [plot] = find_blocks(TUTORIAL, "python")
+    exec(plot, {})
+
+    drawn = Path("out/shop/p99.svg")
+    if "LBSIM_UPDATE" in os.environ:
+        shutil.copy(drawn, FIGURE)
+    assert any("round_robin" in label for label in read_labels(drawn)), "the plot is empty"
+    assert read_labels(drawn) == read_labels(FIGURE), f"{FIGURE} is stale. Run `LBSIM_UPDATE=1 cargo xtask wheel-test`."
+
+
+def check_readme():
+    # These modules need the packages that the README has just installed.
+    import lbsim
+    from dask_cluster import start_cluster
+
+    [plot, sweep] = find_blocks(README, "python")
+
+    options = [f"--{name}={value}" for name, value in SHORT.items()]
+    run(find_command(README, "lbsim .* --out") + options)
+    exec(plot, {})
+    assert any("lowest_latency" in label for label in read_labels(Path("out/herding/p99.svg"))), "the plot is empty"
+
+    variables = {}
+    with start_cluster() as cluster, mock.patch("lbsim.sweep", functools.partial(lbsim.sweep, **SHORT)):
+        exec(sweep.replace("tcp://scheduler:8786", cluster.scheduler_address), variables)
+        variables["client"].close()
+    # The sweep has two fleet sizes, three numbers of load balancers, and four policies.
+    assert variables["points"].height == 2 * 3 * 4, variables["points"]
+
+
+def main():
+    install_program()
+
+    # The tutorial comes first, because it must work without the README's further packages.
+    install_packages(TUTORIAL)
+    check_tutorial()
+
+    install_packages(README)
+    check_readme()
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+        main()
