@@ -16,7 +16,7 @@
 
 use std::ops::Range;
 
-use super::selector::{NODES, SERVERS};
+use super::selector::{NODES, SERVERS, Selector, Side};
 use super::{ONE, Targets};
 use crate::config::Scenario;
 use crate::config::fleet::zones::ranges;
@@ -25,9 +25,6 @@ use crate::settings::prelude::*;
 use crate::settings::units::MAX_DURATION_NS;
 use crate::util::rng::{SimRng, draw_bool};
 use crate::util::time::Nanos;
-
-/// Added to the index of a fault for its remote side, so that the sides draw different targets.
-pub(super) const OTHER_SIDE: usize = 1 << 31;
 
 settings! {
     /// The keys of the fault `network`.
@@ -129,29 +126,41 @@ impl NetworkFault {
 
     /// Resolves the local and the remote side. `index` is the fault's position in the scenario.
     pub(super) fn sides(&self, scenario: &Scenario, index: usize) -> [Hosts; 2] {
-        let resolve = |nodes: &Option<Targets>, servers: &Option<Targets>, index| {
-            let ids = |targets: &Option<Targets>, selector| {
-                let ids = |targets: &Targets| targets.ids(scenario, index, selector);
-                targets.as_ref().map(ids).unwrap_or_default()
-            };
-            Hosts {
-                nodes: ids(nodes, NODES),
-                servers: ids(servers, SERVERS),
-                has_registry: false,
-            }
-        };
-        let local = resolve(&self.nodes, &self.servers, index);
+        let local = self.select_hosts(scenario, index, Side::Local);
         let remote = if self.remote == Remote::default() {
-            let others = |ids: &[_], count| ranges((0..count).filter(|&id| !contains(ids, id)));
-            Hosts {
-                nodes: others(&local.nodes, scenario.nodes.count),
-                servers: others(&local.servers, scenario.server_count()),
-                has_registry: true,
-            }
+            local.complement(scenario)
         } else {
-            resolve(&self.remote.nodes, &self.remote.servers, index + OTHER_SIDE)
+            self.select_hosts(scenario, index, Side::Remote)
         };
         [local, remote]
+    }
+
+    /// Returns the hosts that the keys of `side` select.
+    fn select_hosts(&self, scenario: &Scenario, index: usize, side: Side) -> Hosts {
+        let select = |selector| match self.targets(side, selector) {
+            Some(targets) => targets.ids(scenario, index, side, selector),
+            None => Vec::new(),
+        };
+        Hosts {
+            nodes: select(NODES),
+            servers: select(SERVERS),
+            has_registry: false,
+        }
+    }
+
+    /// Returns the number of servers or load balancers that `side` selects by count.
+    pub(super) fn counted(&self, side: Side, selector: Selector) -> u64 {
+        self.targets(side, selector).map_or(0, Targets::count)
+    }
+
+    /// Returns the value of the key `nodes` or `servers` of `side`.
+    const fn targets(&self, side: Side, selector: Selector) -> Option<&Targets> {
+        match (side, selector) {
+            (Side::Local, Selector::Nodes) => self.nodes.as_ref(),
+            (Side::Local, Selector::Servers) => self.servers.as_ref(),
+            (Side::Remote, Selector::Nodes) => self.remote.nodes.as_ref(),
+            (Side::Remote, Selector::Servers) => self.remote.servers.as_ref(),
+        }
     }
 
     /// Like [`Self::sides`], but for health checks.
@@ -202,6 +211,17 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
+    /// Returns all other hosts of `scenario`.
+    fn complement(&self, scenario: &Scenario) -> Self {
+        let nodes = (0..scenario.nodes.count).filter(|&id| !contains(&self.nodes, id));
+        let servers = (0..scenario.server_count()).filter(|&id| !contains(&self.servers, id));
+        Self {
+            nodes: ranges(nodes),
+            servers: ranges(servers),
+            has_registry: !self.has_registry,
+        }
+    }
+
     /// Returns whether this side includes a server, and the `other` side a load balancer.
     const fn serves(&self, other: &Self) -> bool {
         !self.servers.is_empty() && !other.nodes.is_empty()

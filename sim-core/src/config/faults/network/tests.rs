@@ -210,3 +210,20 @@ fn a_blocked_response_arrives_after_the_partition_unless_its_host_goes_down() {
         );
     }
 }
+
+#[test]
+fn each_side_of_each_fault_selects_other_servers() {
+    let scenario = scenario_with(&["servers = 2, remote.nodes = 1"; 2], "");
+    let select = |targets: Targets, index, side| -> Vec<u32> {
+        let ids = targets.ids(&scenario, index, side, SERVERS);
+        ids.into_iter().flatten().collect()
+    };
+
+    assert_eq!(select(Targets::Count(2), 0, Side::Local), [0, 1]);
+    assert_eq!(select(Targets::Count(2), 1, Side::Local), [2, 3]);
+    assert_eq!(select(Targets::Count(2), 1, Side::Remote), [4, 5]);
+    assert_ne!(
+        select(Targets::Percent(50.0), 0, Side::Local),
+        select(Targets::Percent(50.0), 0, Side::Remote)
+    );
+}
