@@ -104,7 +104,7 @@ impl NetworkFault {
     /// Returns whether the fault finds any message to act on under the design and the policy of
     /// `scenario`. `index` is the fault's position in the scenario.
     pub fn has_effect(&self, scenario: &Scenario, index: usize) -> bool {
-        let [local, remote] = self.sides(scenario, index);
+        let Sides { local, remote } = self.sides(scenario, index);
         let from_servers = local.serves(&remote);
         let from_nodes = remote.serves(&local);
         let has_heartbeat_path = if scenario.has_registry() {
@@ -113,7 +113,10 @@ impl NetworkFault {
             let cuts_polls = scenario.heartbeat.is_polled() && self.is_cut();
             from_servers || from_nodes && (!self.one_way || cuts_polls)
         };
-        let [check_local, check_remote] = self.check_sides(scenario, index);
+        let Sides {
+            local: check_local,
+            remote: check_remote,
+        } = self.check_sides(scenario, index);
         let affects_checks = self.affects(Channel::HealthChecks)
             && scenario.health.health_checks.is_some()
             && (check_local.serves(&check_remote) || check_remote.serves(&check_local));
@@ -125,14 +128,14 @@ impl NetworkFault {
     }
 
     /// Resolves the local and the remote side. `index` is the fault's position in the scenario.
-    pub(super) fn sides(&self, scenario: &Scenario, index: usize) -> [Hosts; 2] {
+    pub(super) fn sides(&self, scenario: &Scenario, index: usize) -> Sides {
         let local = self.select_hosts(scenario, index, Side::Local);
         let remote = if self.remote == Remote::default() {
             local.complement(scenario)
         } else {
             self.select_hosts(scenario, index, Side::Remote)
         };
-        [local, remote]
+        Sides { local, remote }
     }
 
     /// Returns the hosts that the keys of `side` select.
@@ -168,8 +171,8 @@ impl NetworkFault {
     /// A kubelet probes a server on the server's own host, and reports to the control plane, which is
     /// on the side of the registry. Only the servers that are cut off from that side are then affected,
     /// unless the fault names the health checks as its traffic.
-    pub(super) fn check_sides(&self, scenario: &Scenario, index: usize) -> [Hosts; 2] {
-        let [mut local, remote] = self.sides(scenario, index);
+    pub(super) fn check_sides(&self, scenario: &Scenario, index: usize) -> Sides {
+        let Sides { mut local, remote } = self.sides(scenario, index);
         let system = scenario.policy.system();
         let has_kubelet = system.is_some_and(|(system, _)| system.kubelet_runs_checks);
         if has_kubelet && self.channel != Channel::HealthChecks {
@@ -178,12 +181,12 @@ impl NetworkFault {
                 local.servers.clear();
             }
         }
-        [local, remote]
+        Sides { local, remote }
     }
 
     /// Returns the load balancers and the servers between which messages are affected.
     pub(super) fn ends(&self, scenario: &Scenario, index: usize) -> [Vec<Range<u32>>; 2] {
-        let [local, remote] = self.sides(scenario, index);
+        let Sides { local, remote } = self.sides(scenario, index);
         let mut nodes = Vec::new();
         let mut servers = Vec::new();
         for (one, other) in [(&remote, &local), (&local, &remote)] {
@@ -197,9 +200,17 @@ impl NetworkFault {
 
     /// Returns the load balancers of both sides, if the messages between them are affected.
     pub(super) fn peers(&self, scenario: &Scenario, index: usize) -> Option<[Vec<Range<u32>>; 2]> {
-        let nodes = self.sides(scenario, index).map(|side| side.nodes);
+        let Sides { local, remote } = self.sides(scenario, index);
+        let nodes = [local.nodes, remote.nodes];
         (self.affects(Channel::Gossip) && !nodes.iter().any(Vec::is_empty)).then_some(nodes)
     }
+}
+
+/// The hosts between which a fault acts. A `one_way` fault acts only from `local` to `remote`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Sides {
+    pub(super) local: Hosts,
+    pub(super) remote: Hosts,
 }
 
 /// The members of one side of a fault, as ascending ranges of IDs.
@@ -327,16 +338,16 @@ pub(crate) struct Links(pub(super) Vec<LinkFault>);
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct LinkFault {
     pub(super) keys: NetworkFault,
-    pub(super) sides: [Hosts; 2],
+    pub(super) sides: Sides,
     /// See [`NetworkFault::check_sides`].
-    pub(super) check_sides: [Hosts; 2],
+    pub(super) check_sides: Sides,
     pub(super) span_ns: Range<Nanos>,
 }
 
 impl LinkFault {
     /// Returns whether the fault acts on `channel` at `at_ns`, in a direction for which `sends` holds.
     fn acts(&self, channel: Channel, at_ns: Nanos, sends: impl Fn(&Hosts, &Hosts) -> bool) -> bool {
-        let [local, remote] = match channel {
+        let Sides { local, remote } = match channel {
             Channel::HealthChecks => &self.check_sides,
             _ => &self.sides,
         };
