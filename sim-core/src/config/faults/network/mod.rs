@@ -104,27 +104,38 @@ impl NetworkFault {
     /// Returns whether the fault finds any message to act on under the design and the policy of
     /// `scenario`. `index` is the fault's position in the scenario.
     pub fn has_effect(&self, scenario: &Scenario, index: usize) -> bool {
-        let Sides { local, remote } = self.sides(scenario, index);
-        let from_servers = local.serves(&remote);
-        let from_nodes = remote.serves(&local);
-        let has_heartbeat_path = if scenario.has_registry() {
-            remote.has_registry
-        } else {
-            let cuts_polls = scenario.heartbeat.is_polled() && self.is_cut();
-            from_servers || from_nodes && (!self.one_way || cuts_polls)
-        };
-        let Sides {
-            local: check_local,
-            remote: check_remote,
-        } = self.check_sides(scenario, index);
+        let sides = self.sides(scenario, index);
+
+        // Requests and checks get responses, so `one_way` makes no difference to them.
+        let affects_requests = self.affects(Channel::Requests) && sides.separate_node_from_server();
         let affects_checks = self.affects(Channel::HealthChecks)
             && scenario.health.health_checks.is_some()
-            && (check_local.serves(&check_remote) || check_remote.serves(&check_local));
+            && self
+                .check_sides(scenario, index)
+                .separate_node_from_server();
+        let affects_heartbeats = self.affects(Channel::Heartbeats)
+            && scenario.heartbeat.is_on
+            && self.is_on_heartbeat_path(scenario, &sides);
+        let affects_gossip = self.peers(scenario, index).is_some() && scenario.has_peer_messages();
 
-        (from_servers || from_nodes) && self.affects(Channel::Requests)
-            || affects_checks
-            || has_heartbeat_path && self.affects(Channel::Heartbeats) && scenario.heartbeat.is_on
-            || self.peers(scenario, index).is_some() && scenario.has_peer_messages()
+        affects_requests || affects_checks || affects_heartbeats || affects_gossip
+    }
+
+    /// Returns whether heartbeats, polls or a registry's updates cross the fault.
+    fn is_on_heartbeat_path(&self, scenario: &Scenario, sides: &Sides) -> bool {
+        let Sides { local, remote } = sides;
+        if scenario.has_registry() {
+            // All of these messages then start or end at the registry, which is never local.
+            return remote.has_registry;
+        }
+        if local.serves(remote) {
+            return true;
+        }
+
+        // The heartbeats of remote servers travel against the direction of a one-way fault. The polls
+        // for them travel in its direction, but only a cut acts on a poll.
+        let cuts_polls = scenario.heartbeat.is_polled() && self.is_cut();
+        remote.serves(local) && (!self.one_way || cuts_polls)
     }
 
     /// Resolves the local and the remote side. `index` is the fault's position in the scenario.
@@ -211,6 +222,13 @@ impl NetworkFault {
 pub(super) struct Sides {
     pub(super) local: Hosts,
     pub(super) remote: Hosts,
+}
+
+impl Sides {
+    /// Returns whether a load balancer and a server are on opposite sides.
+    const fn separate_node_from_server(&self) -> bool {
+        self.local.serves(&self.remote) || self.remote.serves(&self.local)
+    }
 }
 
 /// The members of one side of a fault, as ascending ranges of IDs.
