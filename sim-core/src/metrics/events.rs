@@ -34,16 +34,32 @@ pub struct EventResult {
     pub all_attempts: [u64; 3],
 }
 
+/// An index into [`EventResult::attempts`]. The order must be that of
+/// [`Event::share_times_ns`](crate::config::events::Event::share_times_ns).
+#[derive(Clone, Copy)]
+enum Moment {
+    Previous,
+    Current,
+    Next,
+}
+
 impl EventResult {
-    /// Returns the share of all attempts that went to the event's servers before it and after it.
-    /// A share is `None` if the event has no servers, or if there were no attempts.
-    pub fn shares(&self) -> [Option<f64>; 2] {
-        let share_between = |from: usize, to: usize| {
-            let part = self.attempts[to].saturating_sub(self.attempts[from]);
-            let all = self.all_attempts[to].saturating_sub(self.all_attempts[from]);
-            (all > 0).then(|| part as f64 / all as f64)
-        };
-        [share_between(0, 1), share_between(1, 2)]
+    /// Returns the share of all attempts that went to the event's servers between their previous event
+    /// and this event. It is `None` if the event has no servers, or if there were no attempts.
+    pub fn share_before(&self) -> Option<f64> {
+        self.share_between(Moment::Previous, Moment::Current)
+    }
+
+    /// Like [`Self::share_before`], but between this event and the next event of its servers.
+    pub fn share_after(&self) -> Option<f64> {
+        self.share_between(Moment::Current, Moment::Next)
+    }
+
+    fn share_between(&self, from: Moment, to: Moment) -> Option<f64> {
+        let increase = |counts: [u64; 3]| counts[to as usize].saturating_sub(counts[from as usize]);
+        let part = increase(self.attempts);
+        let all = increase(self.all_attempts);
+        (all > 0).then(|| part as f64 / all as f64)
     }
 }
 
@@ -94,5 +110,22 @@ impl Notices {
             return Some(f64::INFINITY);
         }
         self.last_ns.map(seconds)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_counts_only_the_attempts_of_its_period() {
+        let event = EventResult {
+            attempts: [10, 60, 110],
+            all_attempts: [100, 200, 400],
+            ..EventResult::default()
+        };
+        assert_eq!(event.share_before(), Some(0.5));
+        assert_eq!(event.share_after(), Some(0.25));
+        assert_eq!(EventResult::default().share_after(), None);
     }
 }
