@@ -4,6 +4,7 @@
 use super::distribution::{DelayDistribution, ServiceDistribution};
 use crate::settings::prelude::*;
 use crate::settings::units::MAX_DURATION_NS;
+use crate::util::time::Nanos;
 
 /// The suffixes that the value column of a quantile file may have, and each unit in nanoseconds.
 const VALUE_UNITS: [(&str, f64); 4] = [("_ns", 1.0), ("_us", 1e3), ("_ms", 1e6), ("_s", 1e9)];
@@ -11,25 +12,34 @@ const VALUE_UNITS: [(&str, f64); 4] = [("_ns", 1.0), ("_us", 1e3), ("_ms", 1e6),
 impl DelayDistribution {
     /// Validates that the minimum delay is positive and consistent with the other parameters.
     pub(super) fn check(&self, checker: &mut Checker) {
-        let (lower, (key, ns), relation) = match *self {
-            Self::Constant { mean_ns } => (("mean", mean_ns), ("mean", mean_ns), "at least"),
-            Self::Uniform { min_ns, max_ns } => (("min", min_ns), ("max", max_ns), "at least"),
+        checker.within(self.word(), |checker| match *self {
+            Self::Constant { mean_ns } => check_smallest_delay("mean", mean_ns, checker),
+            Self::Uniform { min_ns, max_ns } => {
+                check_smallest_delay("min", min_ns, checker);
+                let message = ErrorMessage::new("must be at least `min`")
+                    .allowed(format!("at least {}", format_duration(min_ns)));
+                checker.check(max_ns >= min_ns, "max", &["min"], message);
+            }
             Self::Exponential { mean_ns, min_ns }
             | Self::Lognormal {
                 mean_ns, min_ns, ..
-            } => (("min", min_ns), ("mean", mean_ns), "above"),
-        };
-        checker.within(self.word(), |checker| {
-            let message = ErrorMessage::new("the smallest network delay must be above 0")
-                .allowed("1ns or more; longer delays simulate faster")
-                .help(format!("for example, {} = \"10us\"", lower.0));
-            checker.check(lower.1 > 0, lower.0, &[], message);
-            let message = ErrorMessage::new(format!("must be {relation} `{}`", lower.0))
-                .allowed(format!("{relation} {}", format_duration(lower.1)));
-            let is_ordered = ns > lower.1 || (ns == lower.1 && relation == "at least");
-            checker.check(is_ordered, key, &[lower.0], message);
+            } => {
+                check_smallest_delay("min", min_ns, checker);
+                let message = ErrorMessage::new("must be above `min`")
+                    .allowed(format!("above {}", format_duration(min_ns)));
+                checker.check(mean_ns > min_ns, "mean", &["min"], message);
+            }
         });
     }
+}
+
+/// Validates that the delay at `key` is positive, because a tick is no longer than the smallest delay.
+/// Call it before the checks that depend on `key`, which are then skipped if it fails.
+fn check_smallest_delay(key: &str, delay_ns: Nanos, checker: &mut Checker) {
+    let message = ErrorMessage::new("the smallest network delay must be above 0")
+        .allowed("1ns or more; longer delays simulate faster")
+        .help(format!("for example, {key} = \"10us\""));
+    checker.check(delay_ns > 0, key, &[], message);
 }
 
 impl ServiceDistribution {
@@ -415,6 +425,28 @@ mod tests {
             },
         ] {
             assert!((stated.moments().cv / cv - 1.0).abs() < 1e-9, "{stated:?}");
+        }
+    }
+
+    #[test]
+    fn the_smallest_delay_is_positive_and_may_equal_the_maximum_but_not_the_mean() {
+        let constant = |mean_ns| DelayDistribution::Constant { mean_ns };
+        let uniform = |min_ns, max_ns| DelayDistribution::Uniform { min_ns, max_ns };
+        let exponential = |min_ns, mean_ns| DelayDistribution::Exponential { mean_ns, min_ns };
+        for (delay, rejected) in [
+            (constant(1), None),
+            (constant(0), Some("constant.mean")),
+            (uniform(2, 2), None),
+            (uniform(2, 1), Some("uniform.max")),
+            (uniform(0, 1), Some("uniform.min")),
+            (exponential(2, 3), None),
+            (exponential(2, 2), Some("exponential.mean")),
+            (exponential(0, 0), Some("exponential.min")),
+        ] {
+            let mut checker = Checker::default();
+            delay.check(&mut checker);
+            let keys: Vec<&str> = checker.errors.iter().map(|error| &*error.key).collect();
+            assert_eq!(keys, rejected.as_slice(), "{delay:?}");
         }
     }
 }
