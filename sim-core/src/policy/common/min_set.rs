@@ -46,19 +46,38 @@ impl BitSet {
     }
 
     /// Returns the `n`-th member in ascending order, counting from 0.
-    fn nth(&self, mut n: u32) -> Option<u32> {
-        let mut skip = |count: u32| {
-            let is_before = count <= n;
-            n -= if is_before { count } else { 0 };
-            is_before
-        };
-        let block = self.blocks.iter().take_while(|&&count| skip(count)).count();
-        let words = self.bits[block * WORDS_PER_BLOCK..].iter();
-        let word =
-            block * WORDS_PER_BLOCK + words.take_while(|word| skip(word.count_ones())).count();
-        let rest = (0..n).fold(*self.bits.get(word)?, |rest, _| rest & (rest - 1));
-        Some(word as u32 * 64 + rest.trailing_zeros())
+    fn nth(&self, n: u32) -> Option<u32> {
+        let mut to_skip = n;
+
+        let mut word_index = 0;
+        for &members in &self.blocks {
+            if to_skip < members {
+                break;
+            }
+            to_skip -= members;
+            word_index += WORDS_PER_BLOCK;
+        }
+
+        while let Some(&word) = self.bits.get(word_index) {
+            let members = word.count_ones();
+            if to_skip < members {
+                return Some(word_index as u32 * 64 + nth_set_bit(word, to_skip));
+            }
+            to_skip -= members;
+            word_index += 1;
+        }
+        None
     }
+}
+
+/// Returns the position of the `n`-th lowest set bit, counting from 0. `word` must have that bit.
+#[inline]
+fn nth_set_bit(mut word: u64, n: u32) -> u32 {
+    for _ in 0..n {
+        // Subtracting 1 flips the bits up to the lowest set bit, so this clears only that bit.
+        word &= word - 1;
+    }
+    word.trailing_zeros()
 }
 
 impl MinSet {
