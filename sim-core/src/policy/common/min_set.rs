@@ -36,13 +36,20 @@ struct BitSet {
 const WORDS_PER_BLOCK: usize = 8;
 
 impl BitSet {
-    /// Toggles an item. `change` is 1 if that adds it, and `u32::MAX` (minus 1) if it removes it.
-    fn flip(&mut self, item: u32, change: u32) {
+    /// Adds an item, which must not be a member.
+    fn insert(&mut self, item: u32) {
         let word = item as usize / 64;
-        self.bits[word] ^= 1 << (item % 64);
-        let block = &mut self.blocks[word / WORDS_PER_BLOCK];
-        *block = block.wrapping_add(change);
-        self.len = self.len.wrapping_add(change);
+        self.bits[word] |= 1 << (item % 64);
+        self.blocks[word / WORDS_PER_BLOCK] += 1;
+        self.len += 1;
+    }
+
+    /// Removes an item, which must be a member.
+    fn remove(&mut self, item: u32) {
+        let word = item as usize / 64;
+        self.bits[word] &= !(1 << (item % 64));
+        self.blocks[word / WORDS_PER_BLOCK] -= 1;
+        self.len -= 1;
     }
 
     /// Returns the `n`-th member in ascending order, counting from 0.
@@ -95,17 +102,29 @@ impl MinSet {
     pub(crate) fn set(&mut self, item: u32, key: Option<f64>) -> bool {
         let after = key.map_or(NO_SET, |key| self.find_or_add_set(to_ordered_bits(key)));
         let before = std::mem::replace(&mut self.set_of[item as usize], after);
-        if let Some(set) = self.sets.get_mut(after as usize) {
-            set.flip(item, 1);
+        if before == after {
+            return false;
         }
-        if let Some(set) = self.sets.get_mut(before as usize) {
-            set.flip(item, u32::MAX);
-            if set.len == 0 {
+
+        if let Some(new_set) = self.set_at(after) {
+            new_set.insert(item);
+        }
+        if let Some(old_set) = self.set_at(before) {
+            old_set.remove(item);
+            // `draw` reads only the first set in `order`, so no empty set may stay there.
+            if old_set.len == 0 {
                 self.order.retain(|&(_, index)| index != before);
                 self.spare.push(before);
             }
         }
-        before != after
+        true
+    }
+
+    /// Returns the set at `index`, or `None` for [`NO_SET`].
+    #[inline]
+    fn set_at(&mut self, index: u32) -> Option<&mut BitSet> {
+        // `NO_SET` is beyond every index, so the bounds check needs no second comparison.
+        self.sets.get_mut(index as usize)
     }
 
     /// Returns the index of the set with `key`, which is empty if no item has that key.
