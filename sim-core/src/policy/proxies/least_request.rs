@@ -92,10 +92,7 @@ impl Parameters for LeastRequestConfig {
             weights: Arc::clone(&context.weights),
             weights_differ: false,
             server_list_changes: None,
-            schedule_until_ns: None,
-            slow_start_ns: context.slow_start_ns.unwrap_or(0),
-            healthy: 0,
-            uses_schedule: true,
+            slow_start: SlowStartMode::new(context.slow_start_ns.unwrap_or(0)),
         })
     }
 }
@@ -117,38 +114,68 @@ struct LeastRequest {
     weights_differ: bool,
     /// [`Candidates::server_list_changes`] when that was determined.
     server_list_changes: Option<u32>,
-    /// The schedule is used at least until this time, one slow-start window after the first
-    /// selection. `None` before that selection.
-    schedule_until_ns: Option<Nanos>,
-    slow_start_ns: Nanos,
-    /// Number of healthy servers at the last selection.
-    healthy: u32,
-    uses_schedule: bool,
+    slow_start: SlowStartMode,
 }
 
 impl LeastRequest {
-    fn uses_schedule(&mut self, candidates: &Candidates<'_>) -> bool {
+    /// Updates `weights_differ`. That takes O(servers), so it is done only if the list has changed.
+    fn compare_weights(&mut self, candidates: &Candidates<'_>) {
         let changes = Some(candidates.server_list_changes());
-        if std::mem::replace(&mut self.server_list_changes, changes) != changes {
+        if self.server_list_changes != changes {
+            self.server_list_changes = changes;
             let weight = |server: u32| self.weights[server as usize];
             self.weights_differ = differ(candidates.servers().map(weight));
         }
-        let at_ns = candidates.at_ns();
-        let schedule_until_ns = *self
-            .schedule_until_ns
-            .get_or_insert(at_ns + self.slow_start_ns);
-        let healthy = candidates.unblocked_count();
-        let has_slow_starts = candidates.has_slow_starts();
-        if std::mem::replace(&mut self.healthy, healthy) != healthy || has_slow_starts {
-            self.uses_schedule = has_slow_starts || at_ns < schedule_until_ns;
+    }
+}
+
+/// Tracks whether slow start makes the policy use the schedule even for equal weights.
+#[derive(Debug)]
+struct SlowStartMode {
+    is_on: bool,
+    window_ns: Nanos,
+    /// The end of the load balancer's own slow start, one window after its first selection. `None`
+    /// before that selection.
+    startup_end_ns: Option<Nanos>,
+    /// Number of healthy servers at the last selection.
+    healthy: u32,
+}
+
+impl SlowStartMode {
+    const fn new(window_ns: Nanos) -> Self {
+        Self {
+            is_on: true,
+            window_ns,
+            startup_end_ns: None,
+            healthy: 0,
         }
-        self.weights_differ || self.uses_schedule
+    }
+
+    /// Updates the mode for a selection at `at_ns` among `healthy` servers.
+    fn update(&mut self, at_ns: Nanos, healthy: u32, has_slow_starts: bool) {
+        let startup_end_ns = *self.startup_end_ns.get_or_insert(at_ns + self.window_ns);
+
+        if has_slow_starts {
+            self.is_on = true;
+        } else if healthy != self.healthy {
+            // Envoy drops its schedule only when the healthy servers change, so the end of a slow
+            // start alone must not turn the mode off.
+            self.is_on = at_ns < startup_end_ns;
+        }
+        self.healthy = healthy;
     }
 }
 
 impl Policy for LeastRequest {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        if self.uses_schedule(candidates) {
+        self.compare_weights(candidates);
+        self.slow_start.update(
+            candidates.at_ns(),
+            candidates.unblocked_count(),
+            candidates.has_slow_starts(),
+        );
+
+        if self.weights_differ || self.slow_start.is_on {
             self.schedule.choose(candidates, stream)
         } else {
             self.unweighted.choose(candidates, stream)
@@ -169,5 +196,27 @@ impl Policy for LeastRequest {
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
         self.unweighted.on_response(server, state, response);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schedule_outlasts_a_slow_start_until_the_healthy_servers_change() {
+        let mut mode = SlowStartMode::new(10);
+        for (at_ns, healthy, has_slow_starts, expected) in [
+            (5, 4, false, true),
+            (14, 3, false, true),
+            (15, 3, false, true),
+            (15, 4, false, false),
+            (20, 4, true, true),
+            (40, 4, false, true),
+            (41, 3, false, false),
+        ] {
+            mode.update(at_ns, healthy, has_slow_starts);
+            assert_eq!(mode.is_on, expected, "{healthy} servers at {at_ns} ns");
+        }
     }
 }
