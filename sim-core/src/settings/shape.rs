@@ -53,6 +53,14 @@ impl Shape {
         Box::leak(Box::new(self))
     }
 
+    /// Returns the dotted path of the key that this shape, or its second alternative, is [like](Self::Like).
+    pub(super) const fn original_path(self) -> Option<&'static str> {
+        match self {
+            Self::Like(path) | Self::Either(_, &Self::Like(path)) => Some(path),
+            _ => None,
+        }
+    }
+
     /// Returns whether the key only groups other keys, or turns them off.
     pub const fn is_table(self) -> bool {
         matches!(
