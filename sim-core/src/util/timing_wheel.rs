@@ -16,6 +16,7 @@
     reason = "a call costs 20 instructions, because it saves every register"
 )]
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::event_order::insertion_sort;
@@ -286,19 +287,21 @@ impl<T: Copy + Default> TimingWheel<T> {
         self.open_records.last()
     }
 
+    /// Sorts the open records in descending order, so that taking the smallest moves no other record.
     #[inline(never)]
     fn sort(&mut self, less: impl Fn(&T, &T) -> bool) {
-        let Self {
-            open_records,
-            sorted,
-            ..
-        } = self;
-        if open_records.len() <= MAX_INSERTION_SORT_LEN {
-            insertion_sort(open_records, *sorted, |a, b| less(b, a));
-        } else if open_records.len() > *sorted + 1 {
-            open_records.sort_unstable_by(|a, b| less(a, b).cmp(&less(b, a)));
-        } else if let Some(new) = open_records.pop() {
-            open_records.insert(open_records.partition_point(|other| less(&new, other)), new);
+        let records = &mut self.open_records;
+        let precedes = |a: &T, b: &T| less(b, a);
+
+        if records.len() <= MAX_INSERTION_SORT_LEN {
+            insertion_sort(records, self.sorted, precedes);
+        } else if records.len() > self.sorted + 1 {
+            records.sort_unstable_by(|a, b| compare_by(precedes, a, b));
+        } else if let Some(new) = records.pop() {
+            // Only the last record is new. That can happen after every event of a tick, so a full sort
+            // would be too slow.
+            let position = records.partition_point(|other| precedes(other, &new));
+            records.insert(position, new);
         }
     }
 
@@ -370,6 +373,18 @@ impl<T: Copy + Default> TimingWheel<T> {
     }
 }
 
+/// Compares `a` with `b` in the strict order that `precedes` defines.
+#[inline]
+fn compare_by<T>(precedes: impl Fn(&T, &T) -> bool, a: &T, b: &T) -> Ordering {
+    if precedes(a, b) {
+        Ordering::Less
+    } else if precedes(b, a) {
+        Ordering::Greater
+    } else {
+        Ordering::Equal
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::util::rng::{Purpose, RngExt, stream};
@@ -432,5 +447,25 @@ mod tests {
         }
         let blocks = wheel.next_block.len();
         assert!(blocks <= 4 * 3, "{blocks} blocks for 120 pending records");
+    }
+
+    /// The short tick uses the insertion sort, and the long tick uses both other methods.
+    #[test]
+    fn an_open_tick_yields_its_records_in_order_even_if_one_is_added() {
+        for len in [5, 40] {
+            let mut wheel = TimingWheel::<u32>::new(64);
+            let shuffled = (0..len).map(|index| index * 7 % len);
+            for record in shuffled.filter(|&record| record != 3) {
+                wheel.push(1, record);
+            }
+            wheel.open(1);
+            assert_eq!(wheel.first(u32::lt), Some(&0));
+
+            wheel.push(1, 3);
+            for expected in 0..len {
+                assert_eq!(wheel.first(u32::lt), Some(&expected));
+                wheel.take_first();
+            }
+        }
     }
 }
