@@ -12,6 +12,7 @@ use crate::policy::common::ranking::{Ranking, TieBreak};
 use crate::policy::prelude::*;
 use crate::policy::view::View;
 use crate::settings::prelude::{Assumed, Counter, To};
+use crate::settings::value_types::FlagOrWord;
 use crate::util::rng::distinct_pair;
 
 settings! {
@@ -24,7 +25,7 @@ settings! {
             OrWord("all", count(1..).with_unit("servers"));
         /// Whether the same server can be drawn twice, which balances slightly worse. `next`:
         /// replace a repeated draw with the next server in the list, as Traefik does.
-        "replacement" => replacement: Option<bool> = Some(false), OrWord("next", Flag);
+        "replacement" => replacement: Replacement = Replacement::Without, FlagOrWord("next");
         /// The load that is compared. `own`: this load balancer's in-flight requests, which are
         /// exact but ignore other load balancers. `reported`: the load in the last heartbeat, which
         /// may be stale. `combined`: the reported load, corrected for this load balancer's requests
@@ -55,6 +56,38 @@ settings! {
         "random" => Random;
         /// The first server drawn wins. With `choices = "all"`, the lowest ID wins.
         "first" => First;
+    }
+}
+
+/// Whether `two_choices` can draw the same server twice for one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(into = "Option<bool>")]
+pub enum Replacement {
+    /// `false`: each draw leaves out the servers that were already drawn.
+    Without,
+    /// `true`: the draws are independent.
+    With,
+    /// `"next"`: a repeated draw takes the next eligible server instead.
+    Next,
+}
+
+impl From<Option<bool>> for Replacement {
+    fn from(flag: Option<bool>) -> Self {
+        match flag {
+            Some(false) => Self::Without,
+            Some(true) => Self::With,
+            None => Self::Next,
+        }
+    }
+}
+
+impl From<Replacement> for Option<bool> {
+    fn from(value: Replacement) -> Self {
+        match value {
+            Replacement::Without => Some(false),
+            Replacement::With => Some(true),
+            Replacement::Next => None,
+        }
     }
 }
 
@@ -97,7 +130,7 @@ impl Parameters for TwoChoicesConfig {
         // The fast path draws from all IDs, so it cannot serve subsets, levels or zones.
         let uses_all_servers = !context.has_subsets && context.sets.is_none();
         let distinct_pair =
-            self.choices == Some(2) && self.replacement == Some(false) && uses_all_servers;
+            self.choices == Some(2) && self.replacement == Replacement::Without && uses_all_servers;
         PolicyState::TwoChoices(TwoChoices {
             config,
             distinct_pair,
@@ -130,20 +163,17 @@ impl TwoChoices {
             ties,
             capacity_gate,
         } = self.config;
-        // `None` stands for `replacement = "next"`.
-        let takes_next_on_repeat = replacement.is_none();
-        let allows_repeats = replacement == Some(true);
 
         let mut best = MinTracker::default();
         self.drawn.clear();
         for _ in 0..choices.unwrap_or(0) {
-            let drawn = if takes_next_on_repeat {
+            let drawn = if replacement == Replacement::Next {
                 self.draw_or_next(candidates, stream)
             } else {
                 candidates.draw_other(capacity_gate, &self.drawn, stream)
             };
             let Some(server) = drawn else { break };
-            if !allows_repeats {
+            if replacement != Replacement::With {
                 self.drawn.push(ServerId(server));
             }
 
@@ -267,5 +297,32 @@ impl TwoChoices {
         }
         // The compiler would remove reads whose result is unused.
         std::hint::black_box(checksum);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::value_types::ValueType;
+    use crate::settings::{Item, SettingsReader, Value};
+
+    #[test]
+    fn each_kind_of_replacement_is_read_and_written() {
+        let kind = FlagOrWord("next");
+        for (value, mut replacement) in [
+            (Value::Bool(false), Replacement::Without),
+            (Value::Bool(true), Replacement::With),
+            (Value::from("next"), Replacement::Next),
+        ] {
+            let item = Item {
+                path: "replacement".to_owned(),
+                node: &value.clone().into(),
+            };
+            assert_eq!(
+                kind.read(&mut SettingsReader::default(), &item),
+                Some(replacement)
+            );
+            assert_eq!(kind.write(&mut replacement), Some(value));
+        }
     }
 }

@@ -18,7 +18,7 @@
 use std::sync::Arc;
 
 use super::edf_weighted_round_robin::{Schedule, ScheduleConfig};
-use crate::policy::algorithms::two_choices::{DrawTies, LoadMetric, TwoChoicesConfig};
+use crate::policy::algorithms::two_choices::{DrawTies, LoadMetric, Replacement, TwoChoicesConfig};
 use crate::policy::common::weights::WeightsConfig;
 use crate::policy::prelude::*;
 
@@ -68,7 +68,7 @@ impl Parameters for LeastRequestConfig {
         };
         let two_choices = TwoChoicesConfig {
             choices,
-            replacement: Some(true),
+            replacement: Replacement::With,
             signal: LoadMetric::Own,
             ties,
             capacity_gate,
