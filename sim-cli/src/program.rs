@@ -10,7 +10,8 @@ use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches};
 use lbsim_report::exit_codes::{EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
-use lbsim_report::format::{max_width, set_terminal_width};
+use lbsim_report::format::concepts::advise_on_option;
+use lbsim_report::format::{break_line, max_width, set_terminal_width};
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
 use sim_core::engine::prelude::CustomExtension;
@@ -18,6 +19,9 @@ use sim_core::engine::prelude::CustomExtension;
 use crate::commands::{Command, HELP, dispatch};
 use crate::error::CliError;
 use crate::terminal::{print_status, report_error};
+
+/// What clap prints before a tip.
+const TIP_LABEL: &str = "  tip: ";
 
 /// Parses the command line of this process, runs the command, and returns the exit code.
 ///
@@ -188,7 +192,11 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
     };
 
     let commands = find_commands_with(option);
-    let tip = match (usage.kind(), HelpTexts::load().tip(option)) {
+    let known_tip = match HelpTexts::load().tip(option) {
+        None if option.starts_with("--") => advise_on_option(option),
+        tip => tip,
+    };
+    let tip = match (usage.kind(), known_tip) {
         (UnknownArgument | InvalidSubcommand, Some(tip)) => tip,
         (UnknownArgument, None) if !commands.is_empty() => {
             format!("{option} is an option of: {}", commands.join(", "))
@@ -210,9 +218,15 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
     usage.remove(ContextKind::Usage);
     usage.insert(
         ContextKind::Suggested,
-        ContextValue::StyledStrs(vec![tip.into()]),
+        ContextValue::StyledStrs(vec![wrap_tip(&tip).into()]),
     );
     usage
+}
+
+/// Wraps a tip so that it fits to the right of clap's label.
+fn wrap_tip(tip: &str) -> String {
+    let indent = " ".repeat(TIP_LABEL.len());
+    break_line(tip, max_width() - indent.len()).join(&format!("\n{indent}"))
 }
 
 /// Returns the names of the commands whose help shows `option`, such as `--out`.

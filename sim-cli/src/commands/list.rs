@@ -28,8 +28,9 @@ pub struct ListArgs {
 /// Which entries of a topic to print, and how.
 #[derive(clap::Args)]
 struct Selection {
-    /// Search the names, the values and the descriptions for this word
-    word: Option<String>,
+    /// Search the names, the values and the descriptions for this word or phrase
+    #[arg(value_name = "WORD")]
+    words: Vec<String>,
     /// Show every entry. Without it, long lists have only the most common ones
     #[arg(long, requires = "topic")]
     all: bool,
@@ -44,7 +45,7 @@ impl Selection {
     fn format<T: Listed + Serialize>(&self, entries: Vec<T>, topic: &str) -> Option<String> {
         let to_json =
             |entries: Vec<T>| versioned_line(&json!({ topic.replace('-', "_"): entries }));
-        let Some(word) = &self.word else {
+        if self.words.is_empty() {
             return Some(if self.json {
                 to_json(entries)
             } else if self.all {
@@ -52,14 +53,17 @@ impl Selection {
             } else {
                 text::common_entries(entries, &format!("lbsim list {topic}"))
             });
-        };
-        let matches = search(entries, word);
-        if matches.iter().all(Vec::is_empty) {
+        }
+
+        let phrase = self.words.join(" ");
+        let mut matches = search(entries, &phrase);
+        if matches.named.is_empty() && matches.mentioning.is_empty() {
             None
         } else if self.json {
-            Some(to_json(matches.into_iter().flatten().collect()))
+            matches.named.append(&mut matches.mentioning);
+            Some(to_json(matches.named))
         } else {
-            Some(text::search_results(&matches, word))
+            Some(text::search_results(matches, &phrase))
         }
     }
 }
@@ -100,7 +104,7 @@ impl Topic {
             Self::Policies => selection.format(list::policies(custom), name),
             Self::Faults => selection.format(list::faults(), name),
             Self::Metrics => selection.format(list::metrics(), name),
-            Self::Schema if selection.word.is_some() => None,
+            Self::Schema if !selection.words.is_empty() => None,
             Self::Schema => Some(format!("{:#}\n", list::schema::document(custom))),
         }
     }
@@ -135,10 +139,10 @@ fn format_topics(as_json: bool) -> String {
 /// Creates the error for a search that found nothing in `topic`. The error suggests the other
 /// topics in which the search word has matches.
 fn no_match_error(topic: Topic, selection: &Selection, custom: &[CustomPolicy]) -> UserError {
-    let word = selection.word.as_deref().unwrap_or_default();
+    let word = selection.words.join(" ");
     let others = Topic::value_variants().iter();
     let others = others.filter(|other| other.format(selection, custom).is_some());
-    let argument = shell_quote(word);
+    let argument = shell_quote(&word);
     let hints = others.map(|other| format!("try `lbsim list {} {argument}`", other.name()));
     let error = UserError::new(format!(
         "nothing in `lbsim list {}` matches `{word}`",

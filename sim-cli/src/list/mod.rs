@@ -150,6 +150,12 @@ impl Key {
         Some(Self { path, ..*self })
     }
 
+    /// Splits a key such as `policy.random.capacity_gate` into the policy and the parameter.
+    /// Returns `None` for a key outside the table of a policy.
+    fn split_policy(&self) -> Option<(&'static str, &'static str)> {
+        self.path.strip_prefix("policy.")?.split_once('.')
+    }
+
     /// Returns whether the key is a parameter of a built-in policy or of a fault. Such keys are
     /// listed with their policy or fault instead of in the overview of all keys.
     pub fn is_parameter(&self) -> bool {

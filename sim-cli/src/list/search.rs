@@ -1,9 +1,10 @@
 //! Finds the entries of a reference list that match a word.
 
+use lbsim_report::format::concepts::{Concept, find_spelled_key};
 use sim_core::config::policy_known_as;
 
 use super::terms::is_known_as;
-use super::{Example, Fault, Key, Metric, Policy};
+use super::{Example, FAULT_PATH, Fault, Key, Metric, Policy};
 
 /// An entry that `lbsim list TOPIC WORD` can search, such as a key or a policy.
 pub trait Searchable {
@@ -16,6 +17,11 @@ pub trait Searchable {
     /// Returns further texts to search, such as the allowed values of a key or the paper that a
     /// policy comes from.
     fn other_texts(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the names of the entries that a user probably means by `word`, the best one first.
+    fn meant_by(_word: &str) -> Vec<&'static str> {
         Vec::new()
     }
 }
@@ -32,6 +38,31 @@ impl Searchable for Key {
     fn other_texts(&self) -> Vec<String> {
         vec![self.values()]
     }
+
+    fn meant_by(word: &str) -> Vec<&'static str> {
+        let mut paths = Vec::from_iter(find_spelled_key(word));
+        if let Some(concept) = Concept::find(word) {
+            paths.extend(concept.keys.iter().map(String::as_str));
+        }
+        paths
+    }
+}
+
+impl Searchable for Fault {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn description(&self) -> &str {
+        self.description
+    }
+
+    fn meant_by(word: &str) -> Vec<&'static str> {
+        Key::meant_by(word)
+            .into_iter()
+            .filter_map(|path| path.strip_prefix(FAULT_PATH)?.strip_prefix('.'))
+            .collect()
+    }
 }
 
 impl Searchable for Policy {
@@ -46,9 +77,13 @@ impl Searchable for Policy {
     fn other_texts(&self) -> Vec<String> {
         Vec::from_iter(self.paper.map(|paper| paper.source.clone()))
     }
+
+    fn meant_by(word: &str) -> Vec<&'static str> {
+        Vec::from_iter(policy_known_as(word))
+    }
 }
 
-/// Implements [`Searchable`] for types with a `description` field. An argument such as `Fault.name`
+/// Implements [`Searchable`] for types with a `description` field. An argument such as `Metric.name`
 /// gives the type, and the field by which its entries are named.
 macro_rules! entries {
     ($($type:ident.$name:ident),+) => {
@@ -63,34 +98,77 @@ macro_rules! entries {
         })+
     };
 }
-entries!(Example.name, Fault.name, Metric.name);
+entries!(Example.name, Metric.name);
 
-/// Searches `entries` for `word`, ignoring case. Returns two lists: the entries whose name matches,
-/// and the entries that only mention `word` in their text. In a name, `-` and `_` are equal.
+/// The entries that a search has found.
+pub struct Matches<T> {
+    /// The entries whose name matches, the best one first.
+    pub named: Vec<T>,
+    /// The entries that only mention the search word in their text.
+    pub mentioning: Vec<T>,
+}
+
+/// How the name of an entry matches a search word. A better match compares as less.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// The entry has this position in [`Searchable::meant_by`].
+    Meant(usize),
+    /// The word is a whole dotted segment, as `slo` is in `slo.METRIC`.
+    Segment,
+    /// The word is any other part of the name, as `slo` is in `discovery.slow_start`.
+    Part,
+    /// The word is part of a service registry's name for the key.
+    RegistryName,
+}
+
+/// Searches `entries` for `word`, ignoring case. In a name, `-`, `_` and a space are equal.
 ///
-/// Aliases count as names, such as `p2c` for the policy `least_request`, or the name that a service
-/// registry uses for a key. Names that contain `word` as a whole dotted segment come before other
-/// partial matches, so `slo` finds `slo.METRIC` before `discovery.slow_start`.
-pub fn search<T: Searchable>(entries: Vec<T>, word: &str) -> [Vec<T>; 2] {
-    // Replace list indices with `N`, so that `servers.0.count` finds the key `servers.N.count`.
-    let segments = word.split('.').enumerate().map(|(position, segment)| {
-        let is_index = position > 0 && segment.parse::<u32>().is_ok();
-        if is_index { "N" } else { segment }
-    });
-    let normalize = |name: &str| name.to_lowercase().replace('-', "_");
-    let path = normalize(&segments.collect::<Vec<_>>().join("."));
-    let is_meant = |entry: &T| policy_known_as(word) == Some(entry.name());
-    let is_in_name = |entry: &T| normalize(entry.name()).contains(&path);
-    let (mut named, mut others): (Vec<T>, Vec<T>) = entries
-        .into_iter()
-        .partition(|entry| is_meant(entry) || is_in_name(entry) || is_known_as(entry.name(), word));
-    named.sort_by_key(|entry| {
-        let segments = format!(".{}.", normalize(entry.name()));
-        let is_segment = segments.contains(&format!(".{path}."));
-        [is_meant(entry), is_segment, is_in_name(entry)].map(|holds| !holds)
-    });
-    others.retain(|entry| find_mention(entry, word).is_some());
-    [named, others]
+/// Aliases count as names, such as `p2c` for the policy `least_request`, `capacity` for the key
+/// `servers.N.concurrency`, or the name that a service registry uses for a key.
+pub fn search<T: Searchable>(entries: Vec<T>, word: &str) -> Matches<T> {
+    let meant = T::meant_by(word);
+    let path = normalize(&to_listed_path(word));
+
+    let mut ranked = Vec::new();
+    let mut mentioning = Vec::new();
+    for entry in entries {
+        let name = normalize(entry.name());
+        if let Some(position) = meant.iter().position(|other| *other == entry.name()) {
+            ranked.push((Rank::Meant(position), entry));
+        } else if format!(".{name}.").contains(&format!(".{path}.")) {
+            ranked.push((Rank::Segment, entry));
+        } else if name.contains(&path) {
+            ranked.push((Rank::Part, entry));
+        } else if is_known_as(entry.name(), word) {
+            ranked.push((Rank::RegistryName, entry));
+        } else if find_mention(&entry, word).is_some() {
+            mentioning.push(entry);
+        }
+    }
+
+    ranked.sort_by_key(|(rank, _)| *rank);
+    let named = ranked.into_iter().map(|(_, entry)| entry).collect();
+    Matches { named, mentioning }
+}
+
+fn normalize(name: &str) -> String {
+    name.to_lowercase().replace(['-', ' '], "_")
+}
+
+/// Returns the text to look for in the listed keys, so that `servers.0.count` finds
+/// `servers.N.count`, and `policy.NAME.capacity_gate` finds that parameter of every policy.
+fn to_listed_path(word: &str) -> String {
+    let path = match word.strip_prefix("policy.NAME") {
+        Some("") | None => word,
+        Some(parameter) => parameter,
+    };
+    let mut segments: Vec<&str> = path.split('.').collect();
+    for segment in &mut segments[1..] {
+        if segment.parse::<u32>().is_ok() {
+            *segment = "N";
+        }
+    }
+    segments.join(".")
 }
 
 /// Returns the first sentence of the entry's description that mentions `word`. If no sentence does,
@@ -126,10 +204,10 @@ mod tests {
             ("attempt-timeout", "workload.retries.attempt_timeout"),
             ("preStop", "faults.N.restart.grace"),
         ] {
-            assert_eq!(search(scenario_keys(&[]), word)[0][0].path, expected);
+            assert_eq!(search(scenario_keys(&[]), word).named[0].path, expected);
         }
         for word in ["p2c", "power_of_two"] {
-            assert_eq!(search(policies(&[]), word)[0][0].name, "least_request");
+            assert_eq!(search(policies(&[]), word).named[0].name, "least_request");
         }
     }
 
@@ -140,19 +218,22 @@ mod tests {
             ("jsq", "two_choices"),
             ("jiq", "join_idle_queue"),
         ] {
-            assert_eq!(search(policies(&[]), word)[1][0].name, expected);
+            assert_eq!(search(policies(&[]), word).mentioning[0].name, expected);
         }
     }
 
     #[test]
     fn throughput_finds_the_goodput() {
-        assert_eq!(search(metrics(), "throughput")[1][0].name, "goodput_per_s");
+        assert_eq!(
+            search(metrics(), "throughput").mentioning[0].name,
+            "goodput_per_s"
+        );
     }
 
     #[test]
     fn the_name_of_a_registry_finds_every_key_that_it_has() {
         for (column, system) in TERMS.systems.iter().enumerate() {
-            let [matches, _] = search(scenario_keys(&[]), system);
+            let matches = search(scenario_keys(&[]), system).named;
             for term in TERMS
                 .rows
                 .iter()

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use lbsim_report::format::concepts::to_letters;
 use serde::Deserialize;
 
 /// The content of `terms.toml`.
@@ -52,11 +53,8 @@ pub fn names_of(key: &str) -> impl Iterator<Item = (&'static str, &'static str)>
 /// Case and punctuation are ignored, so `lease-renewal`, as Spring spells it, matches Eureka's
 /// `leaseRenewalIntervalInSeconds`.
 pub(super) fn is_known_as(key: &str, word: &str) -> bool {
-    let letters = |text: &str| {
-        text.to_lowercase()
-            .replace(|c: char| !c.is_alphanumeric(), "")
-    };
-    let word = letters(word);
+    let word = to_letters(word);
     !word.is_empty()
-        && names_of(key).any(|(system, name)| letters(&format!("{system}{name}")).contains(&word))
+        && names_of(key)
+            .any(|(system, name)| to_letters(&format!("{system}{name}")).contains(&word))
 }

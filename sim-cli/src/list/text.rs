@@ -14,13 +14,17 @@ use sim_core::engine::prelude::CustomExtension;
 use sim_core::metrics::MetricId;
 use sim_core::settings::path_covers;
 
-use crate::list::search::{Searchable, find_mention, mentions};
+use crate::list::search::{Matches, Searchable, find_mention, mentions};
 use crate::list::{
     Example, Fault, Input, Key, Metric, Paper, Policy, PolicyKind, ProxySetting, terms,
 };
 
 /// The indentation of the text below a name.
 const INDENT: &str = "    ";
+/// Marks where an excerpt omits text.
+const ELLIPSIS: &str = "...";
+/// The number of spaces between two columns of a table.
+const COLUMN_GAP: usize = 2;
 /// The note for a feature whose simulation has not been compared with a real system.
 const UNCOMPARED: &str = "Not compared with a real system.";
 /// The content of `common.toml`.
@@ -62,6 +66,11 @@ pub trait Listed: Searchable + Sized {
         Self::overview(entries)
     }
 
+    /// Replaces the matches of a search that would repeat the same text with one entry.
+    fn merge_repeated(entries: Vec<Self>) -> Vec<Self> {
+        entries
+    }
+
     /// Formats the matches of a search.
     fn matches(entries: &[Self]) -> String;
 
@@ -89,25 +98,45 @@ pub fn common_entries<T: Listed>(mut entries: Vec<T>, command: &str) -> String {
     T::short_overview(&entries) + &wrap(&more)
 }
 
-/// Formats the results of a search for `word`.
-///
-/// `named` holds the entries whose name matches, and an exact match is shown in full. `others`
-/// holds the entries that only mention `word` in their text, which get one line each.
-pub fn search_results<T: Listed>([named, others]: &[Vec<T>; 2], word: &str) -> String {
-    let exact = named.first().filter(|entry| entry.name() == word);
-    let mut sections: Vec<String> = exact.and_then(T::details).into_iter().collect();
-    if let rest @ [_, ..] = &named[sections.len()..] {
-        let heading = style::heading("See also") + "\n";
-        sections.push(heading.repeat(sections.len()) + &T::matches(rest));
+/// Formats the results of a search for `word`. An entry with exactly that name is shown in full.
+pub fn search_results<T: Listed>(matches: Matches<T>, word: &str) -> String {
+    let named = T::merge_repeated(matches.named);
+    let mentioning = T::merge_repeated(matches.mentioning);
+
+    let mut sections = Vec::new();
+    if let [best, similar @ ..] = &named[..]
+        && best.name() == word
+        && let Some(details) = best.details()
+    {
+        sections.push(details);
+        if !similar.is_empty() {
+            let heading = style::heading("See also");
+            sections.push(format!("{heading}\n{}", T::matches(similar)));
+        }
+    } else if !named.is_empty() {
+        sections.push(T::matches(&named));
     }
-    if let Some(name_width) = others.iter().map(|entry| entry.name().len()).max() {
-        let width = max_width().saturating_sub(name_width + "  ......".len());
-        let mut table = Table::new([""; 2]);
-        table.push_line(style::heading(format!("These mention `{word}`")));
-        let row = |entry: &T| [entry.name().to_owned(), quote_mention(entry, word, width)];
-        sections.push(table.rows(others.iter().map(row)).to_string());
+
+    if !mentioning.is_empty() {
+        sections.push(format_mentions(&mentioning, word));
     }
     sections.join("\n")
+}
+
+/// Formats one line per entry, with an excerpt of the text in which the entry mentions `word`.
+fn format_mentions(entries: &[impl Searchable], word: &str) -> String {
+    let name_lengths = entries.iter().map(|entry| entry.name().len());
+    let name_width = name_lengths.max().unwrap_or(0);
+    // An excerpt can have an ellipsis at both ends.
+    let excerpt_width = max_width().saturating_sub(name_width + COLUMN_GAP + 2 * ELLIPSIS.len());
+
+    let rows = entries.iter().map(|entry| {
+        let excerpt = quote_mention(entry, word, excerpt_width);
+        [entry.name().to_owned(), excerpt]
+    });
+    let mut table = Table::new([""; 2]);
+    table.push_line(style::heading(format!("These mention `{word}`")));
+    table.rows(rows).to_string()
 }
 
 /// Returns an excerpt of at most `width` characters from the text in which `entry` mentions `word`.
@@ -116,7 +145,7 @@ fn quote_mention(entry: &impl Searchable, word: &str, width: usize) -> String {
     let lines = break_line(&find_mention(entry, word).unwrap_or_default(), width);
     let index = lines.iter().position(|line| mentions(line, word));
     let (before, rest) = lines.split_at(index.unwrap_or(0));
-    let dots = |cut: &[String]| if cut.is_empty() { "" } else { "..." };
+    let dots = |cut: &[String]| if cut.is_empty() { "" } else { ELLIPSIS };
     [dots(before), rest[0].trim_end(), dots(&rest[1..])].concat()
 }
 
@@ -234,6 +263,71 @@ impl Listed for Key {
     fn matches(entries: &[Self]) -> String {
         let keys: Vec<String> = entries.iter().map(key_entry).collect();
         keys.join("\n")
+    }
+
+    fn merge_repeated(entries: Vec<Self>) -> Vec<Self> {
+        let mut groups: Vec<Vec<Self>> = Vec::new();
+        for key in entries {
+            match groups
+                .iter_mut()
+                .find(|group| is_same_parameter(&group[0], &key))
+            {
+                Some(group) => group.push(key),
+                None => groups.push(vec![key]),
+            }
+        }
+        groups.iter().map(|group| merge_parameter(group)).collect()
+    }
+}
+
+/// Returns whether two keys are parameters of policies that differ at most in their defaults.
+fn is_same_parameter(a: &Key, b: &Key) -> bool {
+    let (Some((_, a_name)), Some((_, b_name))) = (a.split_policy(), b.split_policy()) else {
+        return false;
+    };
+    a_name == b_name && a.description == b.description && a.values() == b.values()
+}
+
+/// Merges the same parameter of several policies into one key, such as `policy.NAME.capacity_gate`.
+/// Its description names the policies, and each default that differs from the most common one.
+/// A single key is returned unchanged.
+fn merge_parameter(keys: &[Key]) -> Key {
+    let count_default = |key: &&Key| {
+        keys.iter()
+            .filter(|other| other.default == key.default)
+            .count()
+    };
+    let typical = keys
+        .iter()
+        .max_by_key(count_default)
+        .expect("a group has a key");
+    let ([_, _, ..], Some((_, parameter))) = (keys, typical.split_policy()) else {
+        return typical.clone();
+    };
+
+    let mut policies = Vec::new();
+    for key in keys {
+        let (policy, _) = key.split_policy().unwrap_or_default();
+        if key.default == typical.default {
+            policies.push(policy.to_owned());
+        } else {
+            policies.push(format!(
+                "{policy} (default: {})",
+                key.default.unwrap_or("none")
+            ));
+        }
+    }
+
+    // A key holds static texts. Leaking them is harmless, because the command ends after printing.
+    let description = format!(
+        "{} NAME can be {}.",
+        typical.description,
+        policies.join(", ")
+    );
+    Key {
+        path: format!("policy.NAME.{parameter}").leak(),
+        description: description.leak(),
+        ..*typical
     }
 }
 

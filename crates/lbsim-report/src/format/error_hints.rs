@@ -11,6 +11,8 @@ use sim_core::settings::prelude::{KeyDoc, Shape};
 use sim_core::settings::reader::{join, path_covers};
 use sim_core::settings::units::parse_duration;
 
+use super::concepts::{Concept, advise_on_key};
+
 /// Words that users mistake for scenario keys, mostly the names of command-line options. Each word
 /// is followed by the real key and an example value.
 const INTENDED_KEYS: [(&str, &str, &str); 6] = [
@@ -51,8 +53,12 @@ fn follows_from(error: &ConfigError, cause: &ConfigError) -> bool {
         return false;
     }
     let is_missing = matches!(error.quick_fixes[..], [QuickFix::AddLine(_)]);
+    let table = cause.key.rsplit_once('.').map_or("", |(table, _)| table);
+    if let Some(concept) = Concept::of_unknown_key(cause) {
+        let name = concept.keys[0].rsplit('.').next().unwrap_or_default();
+        return is_missing && error.key == join(table, name);
+    }
     if let [QuickFix::Replace(name)] = &cause.quick_fixes[..] {
-        let table = cause.key.rsplit_once('.').map_or("", |(table, _)| table);
         return is_missing && error.key == join(table, name);
     }
     let Some((key, _)) = intended_key(cause) else {
@@ -106,18 +112,28 @@ fn describe_switch(error: &ConfigError) -> Option<String> {
         return None;
     }
     let first = KEYS.get(index + 1)?;
-    Some(format!(
+    let fix = format!(
         "write \"{}\", or set one of its keys, such as {}={}; see `lbsim list keys {}`",
         words.join("\" or \""),
         first.path,
         first.default_toml.unwrap_or("VALUE"),
         error.key
-    ))
+    );
+
+    // Turning the table on may not be enough: `gossip = "on"` still broadcasts the heartbeats.
+    let Some(concept) = Concept::find(&error.key) else {
+        return Some(fix);
+    };
+    let advice = concept.setting.describe(&error.key, &error.origin);
+    Some(format!("{fix}; {advice}"))
 }
 
 /// Returns a copy of `error`. If the error is a common mistake, the copy suggests a specific fix.
 pub fn with_hint(error: &ConfigError) -> ConfigError {
-    if let Some(fix) = suggest_intended_key(error).or_else(|| describe_switch(error)) {
+    let specific_fix = suggest_intended_key(error)
+        .or_else(|| advise_on_key(error))
+        .or_else(|| describe_switch(error));
+    if let Some(fix) = specific_fix {
         // This fix replaces the general advice.
         ConfigError {
             allowed: None,
