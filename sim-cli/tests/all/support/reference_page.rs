@@ -7,8 +7,9 @@ use std::fs;
 
 use lbsim_cli::list::Key;
 use sim_core::settings::prelude::Shape;
+use sim_core::util::format::unique;
 
-use crate::support::markdown::{code, code_block, heading, link_to_heading, table};
+use crate::support::markdown::{code, code_block, heading, link_to_heading, paragraph, table};
 use crate::support::repository::ROOT;
 use crate::support::scope::is_update;
 
@@ -36,7 +37,8 @@ pub fn assert_page(name: &str, generated: &str) {
     assert_file(name, &format!("{introduction}{MARKER}{generated}"));
 }
 
-/// Formats the commands, the exit codes and the complete help of a program.
+/// Formats the commands, the exit codes and the complete help of a program. An option that several
+/// commands share is printed once, after the commands.
 pub fn command_help(program: clap::Command) -> String {
     let mut program = program.term_width(100);
     program.build();
@@ -49,12 +51,6 @@ pub fn command_help(program: clap::Command) -> String {
         .into_iter()
         .chain(subcommands)
         .collect();
-    let title = |command: &clap::Command| {
-        command
-            .get_bin_name()
-            .unwrap_or(command.get_name())
-            .to_owned()
-    };
     let summaries = commands.iter().map(|command| {
         let about = command.get_about().map(ToString::to_string);
         [link_to_heading(&title(command)), about.unwrap_or_default()]
@@ -64,11 +60,87 @@ pub fn command_help(program: clap::Command) -> String {
     let codes = lbsim_report::exit_codes::EXIT_CODES.into_iter();
     let codes = codes.map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
     page += &table(["Code", "Meaning"], codes);
-    for command in commands {
+
+    let mut shared_sections = Vec::new();
+    for command in &commands {
+        let own_help = render_help(command, |option| find_owners(option, &commands).len() < 2);
         page += &heading(2, &code(&title(command)));
-        page += &code_block("text", &command.clone().render_long_help().to_string());
+        page += &code_block("text", &own_help);
+
+        let mut groups = unique(
+            command
+                .get_arguments()
+                .map(|option| find_owners(option, &commands)),
+        );
+        groups.retain(|owners| owners.len() > 1);
+        let mut links = Vec::new();
+        for owners in groups {
+            let (last, others) = owners.split_last().expect("several commands");
+            let names = format!("{} and {last}", others.join(", "));
+            let anchor = names.replace([',', '`'], "").replace(' ', "-");
+            links.push(format!("the [options of {names}](#options-of-{anchor})"));
+
+            let options_only = (*command).clone().help_template("{options}");
+            let help = render_help(&options_only, |option| {
+                find_owners(option, &commands) == owners
+            });
+            if owners[0] == code(command.get_name()) {
+                shared_sections
+                    .push(heading(2, &format!("Options of {names}")) + &code_block("text", &help));
+            }
+        }
+        if !links.is_empty() {
+            page += &paragraph(&format!(
+                "This command also takes {}.",
+                links.join(", and ")
+            ));
+        }
     }
-    page
+    page + &shared_sections.concat()
+}
+
+/// Returns the words that start a command, such as `lbsim run`.
+fn title(command: &clap::Command) -> String {
+    command
+        .get_bin_name()
+        .unwrap_or(command.get_name())
+        .to_owned()
+}
+
+/// Returns the names, as inline code, of the `commands` that have `option` with the same help.
+/// Returns no names for `--help` and for positional or hidden arguments, which are never shared.
+fn find_owners(option: &clap::Arg, commands: &[&clap::Command]) -> Vec<String> {
+    if option.is_hide_set() || matches!(option.get_long(), None | Some("help")) {
+        return Vec::new();
+    }
+
+    let is_same = |other: &clap::Arg| {
+        !other.is_hide_set()
+            && other.get_long() == option.get_long()
+            && other.get_help() == option.get_help()
+            && other.get_long_help() == option.get_long_help()
+    };
+    commands
+        .iter()
+        .filter(|command| command.get_arguments().any(is_same))
+        .map(|command| code(command.get_name()))
+        .collect()
+}
+
+/// Renders the `--help` of a command with only the arguments for which `is_shown` holds.
+fn render_help(command: &clap::Command, is_shown: impl Fn(&clap::Arg) -> bool) -> String {
+    let hide_others = |option: clap::Arg| {
+        if is_shown(&option) {
+            option
+        } else {
+            option.hide(true)
+        }
+    };
+    command
+        .clone()
+        .mut_args(hide_others)
+        .render_long_help()
+        .to_string()
 }
 
 /// Formats keys as a table.
