@@ -17,6 +17,22 @@ use super::template::RunView;
 const PILOT_MARGIN: f64 = 2.0;
 /// A repeated measurement is longer than the previous one by at least this factor.
 const MIN_REPEAT_FACTOR: f64 = 4.0;
+/// A repeat is longer than the first measurement suggests by this factor, because the variance is
+/// still only an estimate.
+const REPEAT_MARGIN: f64 = 1.5;
+
+/// One of the measurements of a case. Its number is part of the seed, and is recorded as
+/// [`TargetResult::round`].
+#[derive(Clone, Copy)]
+enum Round {
+    /// Chooses the length of the first measurement.
+    Pilot = 0,
+    First = 1,
+    /// Replaces results that did not pass in the first measurement.
+    Repeat = 2,
+    /// Replaces results whose first miss was in the repeat.
+    SecondRepeat = 3,
+}
 
 /// The settings with which cases are run.
 pub struct ValidationSettings<'a> {
@@ -41,29 +57,40 @@ impl ValidationSettings<'_> {
     /// Measures all targets of a case, with repeats where needed.
     pub fn run(&self, case: &Case) -> Vec<TargetResult> {
         let mut results = self.first_measurement(case);
-        let window = results[0].window;
-        // The largest factor by which a repeat may be longer. A target that would need more is not
-        // repeated.
-        let limit = (MIN_REPEAT_FACTOR * self.max_window(case) / window).max(MIN_REPEAT_FACTOR);
-        let factor = |result: &TargetResult| repeat_factor(result, limit);
-        let longest = results.iter().filter_map(factor).fold(0.0, f64::max);
-        // Add 50%, because the variance is only an estimate.
-        let window = window * (1.5 * longest).clamp(MIN_REPEAT_FACTOR, limit);
-        self.measure_again(case, &mut results, 2, window, |result| {
-            factor(result).is_some()
+        self.repeat_unless_passed(case, &mut results);
+        self.repeat_new_misses(case, &mut results);
+        results
+    }
+
+    /// Repeats the targets that did not pass the first measurement, in one window that is long enough
+    /// for all of them. A target that would need more than the longest window is not repeated.
+    fn repeat_unless_passed(&self, case: &Case, results: &mut [TargetResult]) {
+        let first_window = results[0].window;
+        let max_repeat_window = MIN_REPEAT_FACTOR * self.max_window(case);
+        // A case that is not scalable can exceed `max_window`. Without this floor, `clamp` would then panic.
+        let max_factor = (max_repeat_window / first_window).max(MIN_REPEAT_FACTOR);
+
+        let needed_factor = results
+            .iter()
+            .filter_map(|result| repeat_factor(result, max_factor))
+            .fold(0.0, f64::max);
+        let window =
+            first_window * (REPEAT_MARGIN * needed_factor).clamp(MIN_REPEAT_FACTOR, max_factor);
+
+        self.measure_again(case, results, Round::Repeat, window, |result| {
+            repeat_factor(result, max_factor).is_some()
         });
-        // A target that was too wide at first and missed in round 2 also gets a second chance.
-        let window = results
+    }
+
+    /// Repeats the targets whose first miss was in the repeat, because a single miss can be chance.
+    fn repeat_new_misses(&self, case: &Case, results: &mut [TargetResult]) {
+        let longest_window = results
             .iter()
             .map(|result| result.window)
-            .fold(0.0, f64::max)
-            * MIN_REPEAT_FACTOR;
-        self.measure_again(case, &mut results, 3, window, |result| {
-            result.round == 2
-                && result.first != Agreement::Miss
-                && result.verdict == Agreement::Miss
-        });
-        results
+            .fold(0.0, f64::max);
+        let window = longest_window * MIN_REPEAT_FACTOR;
+
+        self.measure_again(case, results, Round::SecondRepeat, window, is_new_miss);
     }
 
     /// Measures all targets of a case once, after a pilot run.
@@ -73,7 +100,7 @@ impl ValidationSettings<'_> {
         if template.is_scalable {
             let longest = self.max_window(case);
             window = window.min(longest);
-            let pilot = self.measure(case, window, 0);
+            let pilot = self.measure(case, window, Round::Pilot);
             let factors = pilot.iter().filter_map(|result| {
                 // The event is too rare to have occurred in the pilot run.
                 let is_unseen = result.simulated == 0.0 && result.theory.abs() > result.widest;
@@ -86,7 +113,7 @@ impl ValidationSettings<'_> {
             });
             window = (window * PILOT_MARGIN * factors.fold(0.1, f64::max)).min(longest);
         }
-        self.measure(case, window, 1)
+        self.measure(case, window, Round::First)
     }
 
     /// Returns the longest window of a first measurement, in mean service times.
@@ -101,7 +128,7 @@ impl ValidationSettings<'_> {
         &self,
         case: &Case,
         results: &mut [TargetResult],
-        round: u64,
+        round: Round,
         window: f64,
         is_chosen: impl Fn(&TargetResult) -> bool,
     ) {
@@ -124,9 +151,8 @@ impl ValidationSettings<'_> {
         }
     }
 
-    /// Runs all replications with the given window and judges each target. Round 0 is the pilot
-    /// run.
-    fn measure(&self, case: &Case, window: f64, round: u64) -> Vec<TargetResult> {
+    /// Runs all replications with the given window and judges each target.
+    fn measure(&self, case: &Case, window: f64, round: Round) -> Vec<TargetResult> {
         let seed = self.seed_of(case, round);
 
         // A long replication is simulated as several shorter runs, whose values are averaged.
@@ -163,7 +189,7 @@ impl ValidationSettings<'_> {
                 allowed: judgment.allowed,
                 window,
                 seed,
-                round,
+                round: round as u64,
                 first: judgment.verdict,
                 verdict: judgment.verdict,
                 measured_by: self.measured_by.to_owned(),
@@ -173,11 +199,11 @@ impl ValidationSettings<'_> {
     }
 
     /// Returns a separate seed for every case and round, so that misses are independent.
-    fn seed_of(&self, case: &Case, round: u64) -> u64 {
+    fn seed_of(&self, case: &Case, round: Round) -> u64 {
         let hex_digits = &digest(case.name.as_bytes())[..16];
         let name_hash = u64::from_str_radix(hex_digits, 16).expect("hexadecimal digits");
         // The shift makes the seed fit into a TOML integer, which is signed.
-        mix(mix(self.seed ^ name_hash).wrapping_add(round)) >> 1
+        mix(mix(self.seed ^ name_hash).wrapping_add(round as u64)) >> 1
     }
 }
 
@@ -201,17 +227,23 @@ fn measure_targets(case: &Case, mut scenario: Scenario, replication: u32) -> Vec
         .collect()
 }
 
+/// Returns whether a target missed in the repeat, but not in the first measurement.
+fn is_new_miss(result: &TargetResult) -> bool {
+    result.round == Round::Repeat as u64
+        && result.first != Agreement::Miss
+        && result.verdict == Agreement::Miss
+}
+
 /// Returns the factor by which a repeat must be longer, or `None` if the target is not repeated.
-/// `limit` is the largest possible factor.
-fn repeat_factor(result: &TargetResult, limit: f64) -> Option<f64> {
+fn repeat_factor(result: &TargetResult, max_factor: f64) -> Option<f64> {
     match result.verdict {
         Agreement::Pass => None,
         // All replications gave the same value, as they do if a rare event never occurred.
-        Agreement::Miss if result.half_width == 0.0 => Some(limit),
+        Agreement::Miss if result.half_width == 0.0 => Some(max_factor),
         Agreement::Miss | Agreement::NoValue => Some(MIN_REPEAT_FACTOR),
         Agreement::TooWide => {
             let factor = required_length_factor(result);
-            (factor <= limit).then_some(factor)
+            (factor <= max_factor).then_some(factor)
         }
     }
 }
@@ -238,7 +270,9 @@ mod tests {
         };
         let mut case = cases(false, Some("avail-n2-50-50@exponential")).swap_remove(0);
         case.template.max_part = 1_200.0;
-        let result = settings.measure(&case, 3_000.0, 1).swap_remove(0);
+        let result = settings
+            .measure(&case, 3_000.0, Round::First)
+            .swap_remove(0);
         assert!((0.47..0.53).contains(&result.simulated), "{result:?}");
         assert!((0.018..0.042).contains(&result.half_width), "{result:?}");
     }
@@ -252,7 +286,7 @@ mod tests {
             measured_by: "test",
         };
         let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
-        let measured = settings.measure(&case, 10.0, 1).swap_remove(0);
+        let measured = settings.measure(&case, 10.0, Round::First).swap_remove(0);
         for (verdict, half_width, expected) in [
             (Pass, 0.0, None),
             (Miss, 0.5, Some(4.0)),
@@ -285,6 +319,55 @@ mod tests {
         {
             (case.template.warmup, case.template.pilot_window) = (warmup, pilot);
             assert_eq!(settings.allows(&case), expected, "{warmup} + {pilot}");
+        }
+    }
+
+    #[test]
+    fn only_a_first_miss_in_the_repeat_is_repeated_again() {
+        use Agreement::{Miss, Pass, TooWide};
+        let settings = ValidationSettings {
+            seed: 1,
+            max_events: 1e6,
+            measured_by: "test",
+        };
+        let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
+        let repeated = settings.measure(&case, 10.0, Round::Repeat).swap_remove(0);
+        for (first, verdict, round_and_window) in [
+            (TooWide, Miss, (3, 40.0)),
+            (Miss, Miss, (2, 10.0)),
+            (TooWide, Pass, (2, 10.0)),
+        ] {
+            let mut results = [TargetResult {
+                first,
+                verdict,
+                ..repeated.clone()
+            }];
+            settings.repeat_new_misses(&case, &mut results);
+            assert_eq!((results[0].round, results[0].window), round_and_window);
+        }
+    }
+
+    /// An interval that is 3 times too wide needs 9 times the window, or 13.5 times with the margin.
+    #[test]
+    fn a_repeat_has_a_margin_and_a_minimum_length() {
+        let settings = ValidationSettings {
+            seed: 1,
+            max_events: 1e6,
+            measured_by: "test",
+        };
+        let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
+        let measured = settings.measure(&case, 10.0, Round::First).swap_remove(0);
+        for (half_width, round_and_window) in
+            [(1.1, (2, 40.0)), (3.0, (2, 135.0)), (1e6, (1, 10.0))]
+        {
+            let mut results = [TargetResult {
+                verdict: Agreement::TooWide,
+                half_width,
+                widest: 1.0,
+                ..measured.clone()
+            }];
+            settings.repeat_unless_passed(&case, &mut results);
+            assert_eq!((results[0].round, results[0].window), round_and_window);
         }
     }
 }
