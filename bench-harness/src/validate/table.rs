@@ -182,33 +182,51 @@ impl Row {
         format!("{}{separator}{}", self.text(key), self.way)
     }
 
+    /// Lists the known values of this row, in the columns whose conditions select it.
     fn targets(&self) -> Vec<KnownValue> {
-        let holds = |when: &Option<String>| when.iter().all(|when| self.holds(when));
-        let or_one = |formula: &Option<String>| self.number(formula.as_deref().unwrap_or("1"));
-        let Table { compare, when, .. } = self.table;
-        let columns = compare
+        // Check the conditions first, because the templates need not cover a row that is left out.
+        if !self.is_selected_by(self.table.when.as_deref()) {
+            return Vec::new();
+        }
+
+        self.table
+            .compare
             .iter()
-            .filter(|column| holds(when) && holds(&column.when));
-        let targets = columns.map(|column| {
-            let name = column.name.as_str();
-            let cell = |suffix| self.cells.get(&format!("{name}_{suffix}"));
-            let measure = column.measure.as_deref().unwrap_or(name);
-            let entry = MEASURES.iter().find(|(name, _)| *name == measure);
-            KnownValue {
-                case: self.name("case_id"),
-                column: name,
-                rule_name: &column.rule,
-                rule: &TABLES.rules[&column.rule],
-                value: self.number(column.known.as_deref().unwrap_or(name)),
-                standard_error: cell("se").map_or(0.0, |cell| number(cell)),
-                range: cell("range").map_or(0.0, |cell| number(cell)),
-                measure: entry.unwrap_or_else(|| panic!("no measure `{measure}`")).1,
-                parameter: or_one(&column.at),
-                divisor: or_one(&column.per),
-            }
-        });
-        // An empty cell has no known value.
-        targets.filter(|target| !target.value.is_nan()).collect()
+            .filter(|column| self.is_selected_by(column.when.as_deref()))
+            .filter_map(|column| self.target(column))
+            .collect()
+    }
+
+    fn is_selected_by(&self, when: Option<&str>) -> bool {
+        when.is_none_or(|condition| self.holds(condition))
+    }
+
+    /// Returns the known value in `column`, or `None` if its cell is empty.
+    fn target(&self, column: &'static Column) -> Option<KnownValue> {
+        let measure = find_measure(column.measure.as_deref().unwrap_or(&column.name));
+        let value = self.try_number(column.known.as_deref().unwrap_or(&column.name))?;
+
+        Some(KnownValue {
+            case: self.name("case_id"),
+            column: &column.name,
+            rule_name: &column.rule,
+            rule: &TABLES.rules[&column.rule],
+            value,
+            standard_error: self.uncertainty(column, "se"),
+            range: self.uncertainty(column, "range"),
+            measure,
+            parameter: self.number(column.at.as_deref().unwrap_or("1")),
+            divisor: self.number(column.per.as_deref().unwrap_or("1")),
+        })
+    }
+
+    /// Returns the number in the column `NAME_SUFFIX` that accompanies `column`, or 0 if the table has
+    /// no such column.
+    fn uncertainty(&self, column: &Column, suffix: &str) -> f64 {
+        match self.cells.get(&format!("{}_{suffix}", column.name)) {
+            Some(cell) => parse_or_nan(cell),
+            None => 0.0,
+        }
     }
 
     fn template(&self) -> ScenarioTemplate {
@@ -282,7 +300,13 @@ impl Row {
 
     /// Evaluates a formula. A name that does not expand to a number is NaN.
     fn number(&self, formula: &str) -> f64 {
-        formula::evaluate(formula, &|name| number(&self.text(name)))
+        formula::evaluate(formula, &|name| parse_or_nan(&self.text(name)))
+    }
+
+    /// Evaluates a formula. Returns `None` if the result is not a number, as for an empty cell.
+    fn try_number(&self, formula: &str) -> Option<f64> {
+        let value = self.number(formula);
+        (!value.is_nan()).then_some(value)
     }
 
     /// Evaluates a condition, which is a formula with the value 1 or 0.
@@ -307,7 +331,14 @@ impl Row {
     }
 }
 
-fn number(text: &str) -> f64 {
+fn find_measure(name: &str) -> Measure {
+    let Some((_, measure)) = MEASURES.iter().find(|(known, _)| *known == name) else {
+        panic!("no measure `{name}`");
+    };
+    *measure
+}
+
+fn parse_or_nan(text: &str) -> f64 {
     text.parse().unwrap_or(f64::NAN)
 }
 
