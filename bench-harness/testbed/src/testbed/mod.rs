@@ -138,6 +138,15 @@ struct TimerPhase {
     first_ns: Nanos,
 }
 
+impl TimerPhase {
+    /// Returns how long to delay the start of a trial, so that a real timer ticks `first_ns` after the
+    /// start. That timer last ticked `since_tick_ns` ago.
+    const fn start_delay_ns(&self, since_tick_ns: Nanos) -> Nanos {
+        let since_aligned_start_ns = (since_tick_ns + self.first_ns) % self.interval_ns;
+        self.interval_ns - since_aligned_start_ns
+    }
+}
+
 /// Returns the health check timer of the simulation's first load balancer, or else its outlier
 /// detection timer. Without a timer to align with, the interval is 1 ns.
 fn timer_phase(params: &RunParams) -> TimerPhase {
@@ -249,28 +258,31 @@ impl<'a> Testbed<'a> {
     ///
     /// The phase matters because the impact of a fault depends on how soon the next check comes.
     fn wait(&mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<Instant> {
-        let mut begin = None;
+        while !stop.load(Relaxed) && !ready.load(Relaxed) {
+            self.step_before_start(POLL_INTERVAL_NS)?;
+        }
+
+        let ready_at = Instant::now();
+        let since_check = self.last_check.map_or(Duration::ZERO, |at| ready_at - at);
+        let delay_ns = timer_phase(self.params).start_delay_ns(since_check.as_nanos() as Nanos);
+        let begin = ready_at + Duration::from_nanos(delay_ns);
+
+        // Do not sleep instead, because the proxies would then see their health checks fail.
         while !stop.load(Relaxed) {
-            let now = Instant::now();
-            if begin.is_none() && ready.load(Relaxed) {
-                let TimerPhase {
-                    interval_ns,
-                    first_ns,
-                } = timer_phase(self.params);
-                let since_ns = self
-                    .last_check
-                    .map_or(0, |at| (now - at).as_nanos() as Nanos);
-                begin = Some(
-                    now + Duration::from_nanos(interval_ns - (since_ns + first_ns) % interval_ns),
-                );
-            }
-            let left_ns = begin.map_or(POLL_INTERVAL_NS, |begin| (begin - now).as_nanos() as Nanos);
-            if left_ns == 0 {
+            let time_left = begin.saturating_duration_since(Instant::now());
+            if time_left.is_zero() {
                 break;
             }
-            self.step(|| 0, left_ns)?;
+            self.step_before_start(time_left.as_nanos() as Nanos)?;
         }
         Ok(Instant::now())
+    }
+
+    /// Handles socket events before the trial starts. Waits no longer than `timeout_ns`.
+    fn step_before_start(&mut self, timeout_ns: Nanos) -> io::Result<()> {
+        // Servers and timers count time from the start of the trial. If their clock ran already, it
+        // would jump back to 0 at the start.
+        self.step(|| 0, timeout_ns)
     }
 
     /// Fires the timers that are due, then handles socket events. Waits no longer than until

@@ -249,3 +249,14 @@ fn the_end_of_a_fault_decides_which_connections_stay_open() {
         assert_eq!([before_response, after_response], expected, "{changes:?}");
     }
 }
+
+/// The real timer ticks at 0, 100, 200 and so on, so a trial can start at 70, 170 or 270.
+#[test]
+fn a_trial_starts_when_the_real_timer_has_the_simulated_phase() {
+    let phase = TimerPhase {
+        interval_ns: 100,
+        first_ns: 30,
+    };
+    let delays_ns = [0, 69, 70, 250].map(|since_tick_ns| phase.start_delay_ns(since_tick_ns));
+    assert_eq!(delays_ns, [70, 1, 100, 20]);
+}
