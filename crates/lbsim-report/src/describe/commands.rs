@@ -33,6 +33,7 @@ pub fn describe(
             kind,
             at_ns,
             moves_others,
+            ..
         } => {
             let note = if *moves_others {
                 ", and later faults hit other machines"
