@@ -9,19 +9,24 @@ use anstream::adapter::strip_str;
 use anstyle::{AnsiColor, Style};
 use unicode_width::UnicodeWidthStr;
 
+pub(super) const PASS: Style = AnsiColor::Green.on_default();
+pub(super) const WARN: Style = AnsiColor::Yellow.on_default();
+pub(super) const FAIL: Style = AnsiColor::BrightRed.on_default().bold();
+pub(super) const HEADING: Style = Style::new().bold();
+
 /// Styles a success, such as `PASS`.
 pub fn pass(text: impl Display) -> String {
-    apply(AnsiColor::Green.on_default(), text)
+    apply(PASS, text)
 }
 
 /// Styles a warning, such as `WARN`.
 pub fn warn(text: impl Display) -> String {
-    apply(AnsiColor::Yellow.on_default(), text)
+    apply(WARN, text)
 }
 
 /// Styles a failure, such as `FAIL` or `error`.
 pub fn fail(text: impl Display) -> String {
-    apply(AnsiColor::BrightRed.on_default().bold(), text)
+    apply(FAIL, text)
 }
 
 /// Styles a line that a diff adds.
@@ -36,7 +41,7 @@ pub fn removed(text: impl Display) -> String {
 
 /// Styles a heading, a label or the header of a table.
 pub fn heading(text: impl Display) -> String {
-    apply(Style::new().bold(), text)
+    apply(HEADING, text)
 }
 
 /// Styles secondary text, such as the legend of a table.
