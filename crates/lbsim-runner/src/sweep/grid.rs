@@ -64,6 +64,17 @@ enum PolicyMatch<'a> {
     Never,
 }
 
+impl PolicyMatch<'_> {
+    /// Returns whether the point's policy meets a condition that lists the `wanted` labels.
+    fn is_among(self, wanted: &[&str]) -> bool {
+        match self {
+            Self::Label(label) => wanted.contains(&label),
+            Self::Any => true,
+            Self::Never => false,
+        }
+    }
+}
+
 impl SweepFile {
     /// Returns the number of combinations, or an error if there are too many.
     pub(super) fn combination_count(&self) -> ConfigResult<u64> {
@@ -115,29 +126,34 @@ impl SweepFile {
         axes.find_map(|(axis, value)| axis.policies.as_ref()?.get(*value).map(Vec::as_slice))
     }
 
-    /// Returns whether a point meets all conditions of `rule`. `values` holds the index of the
+    /// Returns whether a point meets all conditions of `rule`. `value_indices` holds the index of the
     /// point's value on each axis.
-    fn matches(&self, rule: &PointRule, values: &[usize], policy: PolicyMatch<'_>) -> bool {
-        rule.conditions.iter().all(
-            |Change {
-                 key,
-                 values: wanted,
-                 ..
-             }| {
-                let has = |text: &str| wanted.iter().any(|value| value.label == text);
-                let has_policy = match policy {
-                    PolicyMatch::Label(label) => has(label),
-                    PolicyMatch::Any => true,
-                    PolicyMatch::Never => false,
-                };
-                let mut axes = self.axes.iter().zip(values);
-                axes.any(|(axis, value)| {
-                    axis.keys
-                        .iter()
-                        .any(|k| k.key == *key && has(&k.values[*value].label))
-                }) || key == POLICY && has_policy
-            },
-        )
+    fn matches(&self, rule: &PointRule, value_indices: &[usize], policy: PolicyMatch<'_>) -> bool {
+        rule.conditions
+            .iter()
+            .all(|condition| self.meets(condition, value_indices, policy))
+    }
+
+    /// Returns whether a point has one of the values that `condition` lists for its key.
+    fn meets(&self, condition: &Change, value_indices: &[usize], policy: PolicyMatch<'_>) -> bool {
+        let wanted = condition.labels();
+
+        // A condition on `policy` can name either the point's policy or a value of an axis, so a
+        // mismatch here does not decide.
+        if condition.key == POLICY && policy.is_among(&wanted) {
+            return true;
+        }
+
+        for (axis, &index) in self.axes.iter().zip(value_indices) {
+            for change in &axis.keys {
+                if change.key == condition.key
+                    && wanted.contains(&change.values[index].label.as_str())
+                {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Returns whether the `include` and `exclude` rules keep a point. If `policy` is `None`,
