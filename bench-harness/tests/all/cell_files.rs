@@ -62,3 +62,23 @@ pub fn is_named(name: &str) -> bool {
     let words = env::var("LBSIM_CASE").unwrap_or_default();
     words.split(',').any(|word| name.contains(word))
 }
+
+/// Returns the problem with a recorded case, which must be marked as a known difference if and only
+/// if it disagrees with the simulation. `case` names the case and its values.
+pub fn find_wrong_mark(case: &str, agrees: bool, is_marked: bool) -> Option<String> {
+    match (agrees, is_marked) {
+        (true, true) => Some(format!(
+            "agrees, but is marked as a known difference: {case}"
+        )),
+        (false, false) => Some(format!("disagrees: {case}")),
+        _ => None,
+    }
+}
+
+#[test]
+fn exactly_the_cases_that_disagree_must_be_marked() {
+    for agrees in [true, false] {
+        assert!(find_wrong_mark("case", agrees, agrees).is_some());
+        assert!(find_wrong_mark("case", agrees, !agrees).is_none());
+    }
+}

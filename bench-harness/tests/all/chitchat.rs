@@ -10,7 +10,7 @@ use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::{MetricId, RunMetrics, Simulation};
 
-use crate::accuracy_page::{PAGE, assert_quoted, check_table, simulates_all_runs};
+use crate::accuracy_page::{RECORD, assert_quoted, check_table, simulates_all_runs};
 use crate::cell_files::read_rows;
 
 /// The time until every load balancer has heard of every server, in seconds.
@@ -22,7 +22,7 @@ const DETECTION_S: u32 = 9;
 
 /// The allowed ratios of the simulated to the real times at one loss rate.
 ///
-/// Each covers the known difference, which the accuracy page explains, and about 6% more on either
+/// Each covers the known difference, which `RESULTS.md` explains, and about 6% more on either
 /// side. That is three standard errors of a typical ratio.
 struct Bounds {
     median: RangeInclusive<f64>,
@@ -232,7 +232,7 @@ fn format_table(comparisons: &[Comparison]) -> Vec<String> {
     lines
 }
 
-/// Returns the largest differences, as the first table of the accuracy page states them.
+/// Returns the largest differences, as `RESULTS.md` states them.
 fn format_summary(comparisons: &[Comparison]) -> String {
     let largest = |ratio: fn(&Comparison) -> f64| comparisons.iter().map(ratio).fold(0.0, f64::max);
     format!(
@@ -258,6 +258,6 @@ fn gossip_matches_real_chitchat() {
     comparisons.iter().for_each(assert_within_bounds);
     check_table("chitchat", &format_table(&comparisons));
     if simulates_all_runs() {
-        assert_quoted(&format_summary(&comparisons), &[PAGE]);
+        assert_quoted(&format_summary(&comparisons), &[RECORD]);
     }
 }

@@ -9,8 +9,10 @@ use sim_core::metrics::columns::metric;
 use sim_core::params::RunParams;
 use toml::Table;
 
-use crate::accuracy_page::{PAGE, assert_quoted};
-use crate::cell_files::{build_scenario, is_named, read_cells, read_rows, tolerance};
+use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted};
+use crate::cell_files::{
+    build_scenario, find_wrong_mark, is_named, read_cells, read_rows, tolerance,
+};
 use crate::recorded_cells::{Cell, RealProxy, parse_scenario};
 use crate::scope::is_sampled;
 
@@ -119,16 +121,11 @@ fn check_recording(
         println!("{label}: {means:.2?} ± {tolerances:.2?} simulated, {recorded:.2?} recorded");
         means.to_vec()
     });
-    let differences: Vec<String> = (0..METRICS.len())
-        .filter(|&i| (measured[i] - recorded[i]).abs() > simulated[i].tolerance())
-        .map(|i| format!("{} is {:.2}, not {}", METRICS[i], measured[i], recorded[i]))
-        .collect();
-    let should_differ = proxy.is_none() && !recording.otherwise.is_empty();
-    match (differences.is_empty(), should_differ) {
-        (false, false) => Some(format!("{label}: {}", differences.join("; "))),
-        (true, true) => Some(format!("{label} agrees, so remove its `otherwise`")),
-        _ => None,
-    }
+    let agrees =
+        (0..METRICS.len()).all(|i| (measured[i] - recorded[i]).abs() <= simulated[i].tolerance());
+    let is_marked = proxy.is_none() && !recording.otherwise.is_empty();
+    let case = format!("{label}: {METRICS:?} are {measured:.2?}, really {recorded:?}");
+    find_wrong_mark(&case, agrees, is_marked)
 }
 
 /// Checks the recordings in `NAME.csv`, whose cells are in `NAME.toml`.
@@ -139,7 +136,7 @@ pub fn check_file(proxy: Option<&RealProxy>, name: &str) {
         .iter()
         .filter(|recording| recording.otherwise.is_empty());
     let claim = format!("{} of {} runs", agreeing.count(), recordings.len());
-    assert_quoted(&claim, &[PAGE]);
+    assert_quoted(&claim, &[RECORD, SUMMARY]);
     recordings.retain(|Recording { cell, test, .. }| {
         let name = format!("{cell} {test}");
         match proxy {

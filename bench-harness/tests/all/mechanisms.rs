@@ -1,7 +1,7 @@
 //! Simulates the recorded runs of the commissioned rule, of routing by load reports, of network faults, of retries and of registries.
 //!
 //! Each has a CSV file of measurements in `data/calibration`, and a TOML file with its scenario and
-//! the rows of its table on the accuracy page.
+//! the rows of its table in `RESULTS.md`.
 
 use lbsim_report::format::number::count;
 use rayon::prelude::*;
@@ -11,7 +11,7 @@ use sim_core::metrics::columns::metric;
 use toml::Value;
 
 use crate::accuracy_page::{check_table, simulates_all_runs};
-use crate::cell_files::{read_cells, read_rows};
+use crate::cell_files::{find_wrong_mark, read_cells, read_rows};
 use crate::recorded_cells::parse_scenario;
 
 /// The simulated runs per row. They estimate the standard deviation of one run to about 16%.
@@ -126,7 +126,7 @@ fn check_recording(name: &str) {
         format!("| {} |", file.header.join(" | ")),
         format!("|---|{}", "--:|".repeat(file.header.len() - 1)),
     ];
-    let mut unexpected = Vec::new();
+    let mut problems = Vec::new();
     for row in file
         .rows
         .iter()
@@ -140,16 +140,12 @@ fn check_recording(name: &str) {
         ];
         cells.extend(comparisons.iter().map(Comparison::format_means));
         let line = format!("| {} |", cells.join(" | "));
-        if comparisons.iter().all(Comparison::agrees) == row.otherwise.is_some() {
-            unexpected.push(line.clone());
-        }
+        let agrees = comparisons.iter().all(Comparison::agrees);
+        problems.extend(find_wrong_mark(&line, agrees, row.otherwise.is_some()));
         lines.push(line);
     }
     check_table(name, &lines);
-    assert!(
-        unexpected.is_empty(),
-        "A row must have `otherwise` in {name}.toml if and only if it disagrees: {unexpected:#?}"
-    );
+    assert!(problems.is_empty(), "{name}.toml: {problems:#?}");
 }
 
 #[test]

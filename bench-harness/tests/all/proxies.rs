@@ -9,10 +9,10 @@ use serde::Deserialize;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::util::format::unique;
 
-use crate::accuracy_page::{PAGE, assert_quoted, check_table, simulates_all_runs};
+use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table, simulates_all_runs};
 use crate::cell_files::{ABSOLUTE_TOLERANCE, build_scenario, read_cells, read_rows, tolerance};
 
-/// The tests whose error rates the accuracy page shows. Proxies differ most in them.
+/// The tests whose error rates `RESULTS.md` shows. Proxies differ most in them.
 const SHOWN_TESTS: [&str; 4] = [
     "host-down",
     "server-hang",
@@ -147,10 +147,10 @@ fn error_rates_match_real_proxies() {
         "{} of {} runs agree ({} of the {} with errors)",
         counts.agreeing, counts.runs, counts.agreeing_with_errors, counts.with_errors
     );
-    assert_quoted(&claim, &[PAGE]);
+    assert_quoted(&claim, &[RECORD]);
     let claim = format!(
         "agrees in {} of {} runs",
         counts.agreeing_with_errors, counts.with_errors
     );
-    assert_quoted(&claim, &["README.md"]);
+    assert_quoted(&claim, &["README.md", SUMMARY]);
 }

@@ -9,8 +9,8 @@ use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::util::time::SECOND;
 
-use crate::accuracy_page::{PAGE, assert_quoted, check_table, simulates_all_runs};
-use crate::cell_files::{read_cells, read_rows};
+use crate::accuracy_page::{SUMMARY, assert_quoted, check_table, simulates_all_runs};
+use crate::cell_files::{find_wrong_mark, read_cells, read_rows};
 use crate::recorded_cells::parse_scenario;
 
 /// A cell agrees if no share differs by this many percentage points. A real share of 10,000 requests
@@ -206,19 +206,17 @@ fn shares_of_zones_and_priorities_match_real_envoy() {
             )
         });
         let gap = largest_gap(&real.collect(), &simulate_counts(cell, kind));
-        assert_eq!(
-            gap < MAX_GAP_POINTS,
-            !cell.differs,
-            "{name} is {gap:.1} points off"
-        );
+        let case = format!("{name} is {gap:.1} points off");
+        let problem = find_wrong_mark(&case, gap < MAX_GAP_POINTS, cell.differs);
+        assert_eq!(problem, None);
         cell.differs.then(|| format!("| `{name}` | {gap:.1} |"))
     };
     let differing: Vec<String> = cells.par_iter().filter_map(compare).collect();
     if simulates_all_runs() {
         let agreeing = cells.len() - differing.len();
         let all = cells.len();
-        let claim = format!("{agreeing} of {all} configurations agree");
-        assert_quoted(&claim, &[PAGE]);
+        let claim = format!("{agreeing} of {all} configurations");
+        assert_quoted(&claim, &[SUMMARY]);
     }
     let header = [
         "| Cell | Largest difference of a share (percentage points) |",

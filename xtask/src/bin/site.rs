@@ -19,7 +19,7 @@ const TARGET: &str = "wasm32-wasip1";
 const XZ_PACKAGE: &str = "xz-decompress@0.2.3";
 /// Directories whose Markdown files and notebooks become pages. Their subdirectories are not
 /// searched, except for those of [`DOCS`].
-const PAGE_DIRECTORIES: [&str; 4] = ["", DOCS, "data", "notebooks"];
+const PAGE_DIRECTORIES: [&str; 5] = ["", DOCS, "data", "data/calibration", "notebooks"];
 const DOCS: &str = "docs";
 /// The table of contents, in mdBook's format. It becomes the sidebar of every page.
 const SUMMARY: &str = "docs/SUMMARY.md";

@@ -5,5 +5,6 @@ mod my_policy;
 mod readme;
 mod recordings;
 mod reference;
+mod replayed_logs;
 mod requirements;
 mod server_component;
