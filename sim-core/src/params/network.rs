@@ -11,7 +11,7 @@ use crate::util::rng::{Purpose, SimRng, mix, stream};
 use crate::util::time::{MILLISECOND, Nanos};
 
 /// Time until TCP first retransmits a lone packet. Each further retransmission doubles the total wait.
-/// The rule was fitted to one Linux kernel on loopback; see `docs/explanation/accuracy.md`.
+/// The rule was fitted to one Linux kernel on loopback; see `data/calibration/RESULTS.md`.
 const RETRANSMISSION_NS: Nanos = 200 * MILLISECOND;
 /// `tcp_retries2` in Linux. In the model, the last retransmission always arrives, after 55 minutes.
 const MAX_RETRANSMISSIONS: u32 = 15;
