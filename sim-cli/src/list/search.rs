@@ -41,7 +41,10 @@ impl Searchable for Key {
 
     fn meant_by(word: &str) -> Vec<&'static str> {
         let mut paths = Vec::from_iter(find_spelled_key(word));
-        if let Some(concept) = Concept::find(word) {
+        // A dotted word such as `lie.latency` already names a key.
+        if !word.contains('.')
+            && let Some(concept) = Concept::find(word)
+        {
             paths.extend(concept.keys.iter().map(String::as_str));
         }
         paths

@@ -99,6 +99,12 @@ fn a_guess_that_spells_a_key_leads_to_that_key() {
 }
 
 #[test]
+fn a_part_of_a_real_key_outranks_a_concept() {
+    assert_lists_first("keys lie.latency", "faults.N.lie.latency");
+    assert_lists_first("keys gossip.fan", "gossip.fanout");
+}
+
+#[test]
 fn a_guessed_fault_leads_to_the_real_fault() {
     for (name, option, line) in [
         ("recover", "crash(for=5s)", "for = \"5s\""),
@@ -135,6 +141,13 @@ fn other_mistakes_keep_their_advice() {
     for (options, advice) in [
         ("--queue-capacity 1", "lbsim list keys WORD"),
         ("--p99-latency 1s", "lbsim list keys WORD"),
+        ("--slo-latency 1s", "'--slo'"),
+        ("--no-gossip", "lbsim list keys WORD"),
+        ("--set gossip=false", "\"off\""),
+        ("--set outlier_detection.recovery_time=1s", "base_time"),
+        ("--set membership.failure_timeout=1s", "suspicion_timeout"),
+        ("--policy peak_ewma(latency=1s)", "default_rtt"),
+        ("--fault restart(recovery=1s)", "down"),
         ("--fault remov", "did you mean `remove`?"),
         ("--fault lie(latency=-1)", "allowed: 0 to"),
         ("--set gossip.period=1s", "allowed: interval"),

@@ -67,8 +67,7 @@ impl Concept {
     pub(super) fn of_unknown_key(error: &ConfigError) -> Option<&'static Self> {
         let concept = Self::find(&error.key)?;
         let (table, _) = error.key.rsplit_once('.').unwrap_or_default();
-        // With `gossip.period`, the user has found the right table, and needs the list of its keys.
-        if Self::find(table) == Some(concept) {
+        if !concept.applies_in(table) {
             return None;
         }
 
@@ -83,6 +82,17 @@ impl Concept {
             _ => table == "servers",
         };
         needs_advice.then_some(concept)
+    }
+
+    /// Returns whether a guess in the dotted `table` means this concept. The table of a specific
+    /// feature has its own timeouts and latencies, so the list of its keys helps more there.
+    fn applies_in(&self, table: &str) -> bool {
+        let segments: Vec<&str> = table.split('.').collect();
+        match segments[..] {
+            ["" | "servers"] | ["servers" | "faults", _] => true,
+            ["faults", _, kind] => self.keys.contains(&format!("faults.N.{kind}")),
+            _ => self.keys[0].starts_with(&format!("{table}.")),
+        }
     }
 }
 
@@ -117,6 +127,11 @@ impl Line {
 
 /// Returns the tip for an unknown command-line `option`, if its name refers to a concept.
 pub fn advise_on_option(option: &str) -> Option<String> {
+    // The examples turn a feature on, which is the opposite of what `--no-gossip` asks for.
+    if option.starts_with("--no-") {
+        return None;
+    }
+
     let concept = Concept::find(option)?;
     let origin = Origin::Option(option.to_owned());
     Some(concept.setting.describe(option, &origin))
@@ -125,13 +140,8 @@ pub fn advise_on_option(option: &str) -> Option<String> {
 /// Returns the fix for an `error` about an unknown key or fault, if its name refers to a concept.
 pub fn advise_on_key(error: &ConfigError) -> Option<String> {
     let concept = Concept::of_unknown_key(error)?;
-    let segments: Vec<&str> = error.key.split('.').collect();
-    let advice = match (&segments[..], &concept.fault) {
-        // These tables take the keys of a server group, but the example would change other servers.
-        (["faults", _, "add", _] | ["requests", _, _], _) => {
-            return Some(concept.setting.meaning.clone());
-        }
-        (["faults", ..], Some(fault)) => fault,
+    let advice = match &concept.fault {
+        Some(fault) if error.key.starts_with("faults.") => fault,
         _ => &concept.setting,
     };
     Some(advice.describe(&error.key, &error.origin))

@@ -121,11 +121,13 @@ fn describe_switch(error: &ConfigError) -> Option<String> {
     );
 
     // Turning the table on may not be enough: `gossip = "on"` still broadcasts the heartbeats.
-    let Some(concept) = Concept::find(&error.key) else {
-        return Some(fix);
-    };
-    let advice = concept.setting.describe(&error.key, &error.origin);
-    Some(format!("{fix}; {advice}"))
+    if error.value_text.as_deref() != Some("false")
+        && let Some(concept) = Concept::find(&error.key)
+    {
+        let advice = concept.setting.describe(&error.key, &error.origin);
+        return Some(format!("{fix}; {advice}"));
+    }
+    Some(fix)
 }
 
 /// Returns a copy of `error`. If the error is a common mistake, the copy suggests a specific fix.
