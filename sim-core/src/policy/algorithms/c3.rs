@@ -12,12 +12,13 @@
 //!
 //! Cost: O(replicas).
 //!
-//! `lbsim list policies c3` cites the source and lists the deviations from it.
+//! Source: Suresh, Canini, Schmid and Feldmann, 2015.
+//! `docs/reference/policies.md` lists the deviations from the source.
 
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `c3` policy.
+    /// Settings of the `c3` policy (Suresh et al., 2015).
     pub struct C3Config {
         /// Number of random servers compared for each request. More get closer to the best server,
         /// but more load balancers pick the same one.

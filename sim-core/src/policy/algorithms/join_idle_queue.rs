@@ -10,7 +10,8 @@
 //!
 //! Cost: O(1) amortized.
 //!
-//! `lbsim list policies join_idle_queue` cites the source and lists the deviations from it.
+//! Source: Lu et al., 2011.
+//! `docs/reference/policies.md` lists the deviations from the source.
 
 use foldhash::fast::FixedState;
 use hashlink::LinkedHashSet;
@@ -18,7 +19,7 @@ use hashlink::LinkedHashSet;
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `join_idle_queue` policy.
+    /// Settings of the `join_idle_queue` policy (Lu et al., 2011).
     pub struct JoinIdleQueueConfig {
         /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, CapacityGate;

@@ -7,7 +7,8 @@
 //!
 //! Cost: O(log servers) per request, response and probe.
 //!
-//! `lbsim list policies lsq` cites the source and lists the deviations from it.
+//! Source: Vargaftik, Keslassy and Orda, 2020.
+//! `docs/reference/policies.md` lists the deviations from the source.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::policy::common::ranking::{Ranking, TieBreak};
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `lsq` policy.
+    /// Settings of the `lsq` policy (Vargaftik et al., 2020).
     pub struct LsqConfig {
         /// Number of random servers that are probed after each request. With 0, only responses
         /// update the estimates, which needs no extra message.

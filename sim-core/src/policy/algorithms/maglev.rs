@@ -5,7 +5,8 @@
 //!
 //! Cost: O(1).
 //!
-//! `lbsim list policies maglev` cites the source and lists the deviations from it.
+//! Source: Eisenbud et al., 2016.
+//! `docs/reference/policies.md` lists the deviations from the source.
 
 use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
@@ -17,7 +18,7 @@ use crate::policy::prelude::*;
 const MAX_TABLE_SIZE: u32 = 5_000_011;
 
 settings! {
-    /// Settings of the `maglev` policy.
+    /// Settings of the `maglev` policy (Eisenbud et al., 2016).
     pub struct MaglevConfig {
         /// Number of entries in the lookup table. A larger table follows the weights more closely
         /// but uses more memory.

@@ -22,7 +22,8 @@
 //!
 //! Cost: O(pool) per selection, and up to 128 steps per probe response.
 //!
-//! `lbsim list policies prequal` cites the source and lists the deviations from it.
+//! Source: Wydrowski, Kleinberg, Rumble and Archer, 2024.
+//! `docs/reference/policies.md` lists the deviations from the source.
 
 use crate::policy::common::sorted_window::SortedWindow;
 use crate::policy::prelude::*;
@@ -32,7 +33,7 @@ use crate::util::rng::split;
 const RIF_WINDOW: usize = 128;
 
 settings! {
-    /// Settings of the `prequal` policy.
+    /// Settings of the `prequal` policy (Wydrowski et al., 2024).
     pub struct PrequalConfig {
         /// Maximum number of probe responses that a load balancer keeps. A larger pool holds older
         /// responses.

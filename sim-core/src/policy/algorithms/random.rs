@@ -1,6 +1,8 @@
 //! Selects a uniformly random eligible server. This is the baseline for other policies.
 //!
 //! Cost: O(1) while most servers are eligible.
+//!
+//! Source: a textbook policy, such as Envoy's `RANDOM`.
 
 use crate::policy::prelude::*;
 

@@ -3,7 +3,8 @@
 //!
 //! Cost: O(log ring size) while most servers are eligible.
 //!
-//! `lbsim list policies ring_hash` cites the source and lists the deviations from it.
+//! Source: Karger et al., 1997; for the load bound, Mirrokni, Thorup and Zadimoghaddam, 2018.
+//! `docs/reference/policies.md` lists the deviations from the source.
 
 use crate::policy::common::fleet_table::FleetTable;
 use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
@@ -14,7 +15,7 @@ use crate::policy::prelude::*;
 const MAX_RING_SIZE: u64 = 8_388_608;
 
 settings! {
-    /// Settings of the `ring_hash` policy.
+    /// Settings of the `ring_hash` policy (Karger et al., 1997).
     pub struct RingHashConfig {
         /// Minimum number of points on the ring. A larger ring follows the weights more closely but
         /// uses more memory.

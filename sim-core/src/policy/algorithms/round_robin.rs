@@ -1,6 +1,8 @@
 //! Round robin: selects each eligible server in turn.
 //!
 //! Cost: O(1) while most servers are eligible.
+//!
+//! Source: a textbook policy, such as gRPC's `round_robin`.
 
 use crate::policy::prelude::*;
 

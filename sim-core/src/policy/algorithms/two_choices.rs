@@ -5,7 +5,8 @@
 //!
 //! Cost: O(choices).
 //!
-//! `lbsim list policies two_choices` cites the source and lists the deviations from it.
+//! Source: Vvedenskaya, Dobrushin and Karpelevich, 1996; Mitzenmacher, 1996.
+//! `docs/reference/policies.md` lists the deviations from the source.
 
 use super::least_loaded::LeastLoaded;
 use crate::policy::common::ranking::{Ranking, TieBreak};
@@ -16,7 +17,7 @@ use crate::settings::value_types::FlagOrWord;
 use crate::util::rng::distinct_pair;
 
 settings! {
-    /// Settings of the `two_choices` policy.
+    /// Settings of the `two_choices` policy (Vvedenskaya et al., 1996; Mitzenmacher, 1996).
     pub struct TwoChoicesConfig {
         /// Number of servers drawn for each request. More choices balance better if load data is
         /// fresh, but cause herding if it is stale. Without `replacement`, a smaller fleet has all its

@@ -25,7 +25,7 @@ use crate::util::rng::mix;
 const MAX_SKIPPED_SELECTIONS: u32 = 429_496_729;
 
 settings! {
-    /// Settings of the `edf_weighted_round_robin` policy.
+    /// Settings of the `edf_weighted_round_robin` policy, which comes from Envoy.
     pub struct EdfWeightedRoundRobinConfig {
         /// Where the weights come from.
         .. weights: WeightsConfig = WeightsConfig::default();

@@ -8,7 +8,7 @@
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `first_available` policy.
+    /// Settings of the `first_available` policy, which comes from HAProxy.
     pub struct FirstAvailableConfig {
         /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, CapacityGate;

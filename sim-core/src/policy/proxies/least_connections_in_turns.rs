@@ -7,7 +7,7 @@ use super::nginx::{NginxConfig, Peers, TakeTurn};
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `least_connections_in_turns` policy.
+    /// Settings of the `least_connections_in_turns` policy, which comes from NGINX.
     pub struct LeastConnectionsInTurnsConfig {
         /// The settings that all NGINX policies share.
         .. nginx: NginxConfig = NginxConfig::default();

@@ -23,7 +23,7 @@ use crate::policy::common::weights::WeightsConfig;
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `least_request` policy.
+    /// Settings of the `least_request` policy, which comes from Envoy and gRPC.
     pub struct LeastRequestConfig {
         /// Number of servers drawn for each request, with replacement (`choice_count` in Envoy).
         "choices" => choices: u32 = 2, count(2..=1_000).with_unit("servers");

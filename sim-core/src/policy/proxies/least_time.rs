@@ -27,7 +27,7 @@ const MAX_TIME_MS: u64 = 5_000;
 const STEP_MS: u64 = 20;
 
 settings! {
-    /// Settings of the `least_time` policy.
+    /// Settings of the `least_time` policy, which comes from NGINX.
     pub struct LeastTimeConfig {
         /// Count the age of in-flight requests as response time, so that a server that stops
         /// responding is noticed sooner.

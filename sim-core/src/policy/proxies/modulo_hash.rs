@@ -15,7 +15,7 @@ use crate::policy::prelude::*;
 const POSITIONS_PER_WEIGHT: f64 = 1024.0;
 
 settings! {
-    /// The `modulo_hash` policy has no settings.
+    /// The `modulo_hash` policy, which comes from HAProxy, has no settings.
     pub struct ModuloHashConfig {}
 }
 

@@ -20,7 +20,7 @@ use crate::policy::prelude::*;
 const UNMEASURED_PENALTY: f64 = (i64::MAX >> 16) as f64;
 
 settings! {
-    /// Settings of the `peak_ewma` policy.
+    /// Settings of the `peak_ewma` policy, which comes from Finagle and tower.
     pub struct PeakEwmaConfig {
         /// Time constant with which old round-trip times decay. With a shorter one, slow servers
         /// are tried again sooner.

@@ -9,7 +9,7 @@
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `pick_first` policy.
+    /// Settings of the `pick_first` policy, which comes from gRPC.
     pub struct PickFirstConfig {
         /// Give each load balancer the servers in a random order, as many DNS servers do. If false,
         /// all load balancers use the first server in the file.

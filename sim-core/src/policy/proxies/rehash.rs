@@ -25,7 +25,7 @@ use crate::policy::registry::{MaglevConfig, RingHashConfig};
 const POINTS_PER_WEIGHT: u32 = 160;
 
 settings! {
-    /// Settings of the `rehash` policy.
+    /// Settings of the `rehash` policy, which comes from NGINX.
     pub struct RehashConfig {
         /// Place the servers on a ring, as `hash ... consistent` does. Their shares of the keys then
         /// differ from their weights by about 8%.

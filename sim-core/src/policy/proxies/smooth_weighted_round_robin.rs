@@ -10,7 +10,7 @@ use super::nginx::{NginxConfig, Peers};
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `smooth_weighted_round_robin` policy.
+    /// Settings of the `smooth_weighted_round_robin` policy, which comes from NGINX.
     pub struct SmoothWeightedRoundRobinConfig {
         /// The settings that all NGINX policies share.
         .. nginx: NginxConfig = NginxConfig::default();

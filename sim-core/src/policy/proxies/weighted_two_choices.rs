@@ -12,7 +12,7 @@ use crate::policy::algorithms::weighted_random::WeightedDraw;
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `weighted_two_choices` policy.
+    /// Settings of the `weighted_two_choices` policy, which comes from NGINX.
     pub struct WeightedTwoChoicesConfig {
         /// The settings that all NGINX policies share.
         .. nginx: NginxConfig = NginxConfig::default();
