@@ -86,7 +86,8 @@ settings! {
         /// `broadcast`: each gets every heartbeat.
         /// `polling`: each asks all servers for theirs, at its own phase.
         /// `gossip`: they pass heartbeats on.
-        /// `subsets`: each uses and hears only about 12 servers (`subset.deterministic_aperture`).
+        /// `subsets`: each uses and hears only its share of the servers, but at least 12
+        /// (`subset.deterministic_aperture`).
         /// `monitors`: three hear each server, and gossip changes of status.
         /// `registry`: a central registry pushes those changes.
         /// `health_checks`: each checks every server once per `heartbeat.interval`.
