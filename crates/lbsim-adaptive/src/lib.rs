@@ -2,6 +2,7 @@
 //!
 // The README's example needs the feature.
 #![cfg_attr(feature = "tower", doc = include_str!("../README.md"))]
+#![warn(unreachable_pub, clippy::missing_errors_doc)]
 
 mod balancer;
 #[doc(hidden)]

@@ -20,7 +20,10 @@ pub enum RawRate {
     Percent(f64),
 }
 
-/// Parses a duration such as `"1.5ms"`. The error is a short reason for the user.
+/// Parses a duration such as `"1.5ms"`.
+///
+/// # Errors
+/// Returns a short reason for the user if the text is not a valid duration.
 pub fn parse_duration(text: &str) -> Result<Nanos, String> {
     let text = text.trim();
     if text.starts_with('-') {
@@ -62,7 +65,10 @@ pub fn format_duration(ns: Nanos) -> String {
         )
 }
 
-/// Parses a rate such as `"1000/s"` or `"70%"`. The number must be finite and above 0.
+/// Parses a rate such as `"1000/s"` or `"70%"`.
+///
+/// # Errors
+/// Returns a short reason for the user if the text is not a finite rate above 0.
 pub fn parse_rate(text: &str) -> Result<RawRate, String> {
     let text = text.trim();
     if let Some(number) = text.strip_suffix('%') {
