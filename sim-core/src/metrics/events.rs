@@ -1,4 +1,4 @@
-//! What was measured about each [`Event`](crate::config::events::Event) of a run, and in the
+//! What was measured about each `Event` of a run, and in the
 //! periods between its faults.
 
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ pub struct EventResult {
     /// When the load balancers noticed the event.
     pub notices: Notices,
     /// The attempts that the event's servers had received at each of
-    /// [`Event::share_times_ns`](crate::config::events::Event::share_times_ns).
+    /// `Event::share_times_ns`.
     pub attempts: [u64; 3],
     /// The attempts that all servers had received at the same times.
     pub all_attempts: [u64; 3],

@@ -39,7 +39,7 @@ pub struct CpuParams {
 
 impl CpuParams {
     /// Derives the parameters from the mean CPU time and the mean service time on this server.
-    pub fn new(cores: f64, cpu_ns: f64, service_ns: f64) -> Self {
+    pub(crate) fn new(cores: f64, cpu_ns: f64, service_ns: f64) -> Self {
         let quota_ns = (cores * QUOTA_PERIOD_NS as f64).round() as Nanos;
         Self {
             cores,

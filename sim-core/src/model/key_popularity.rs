@@ -59,7 +59,7 @@ impl Popularity {
     }
 
     /// Returns the number of distinct keys.
-    pub const fn count(&self) -> u64 {
+    pub(crate) const fn count(&self) -> u64 {
         let (Self::Zipf { count, .. } | Self::Uniform { count }) = *self;
         count
     }

@@ -2,6 +2,7 @@
 //! models of caches and CPUs, and the definitions of a failure and of downtime.
 
 pub mod arrivals;
+#[doc(hidden)]
 pub mod cpu;
 pub mod distribution;
 pub(crate) mod distribution_settings;

@@ -140,6 +140,7 @@ impl ValueType<TraceField> for FieldOrOff {
 }
 
 /// The path of a scenario's [`TraceConfig`].
+#[doc(hidden)]
 pub const TRACE_KEY: &str = "workload.arrivals.trace";
 /// The fix for a setting that does not work with the service times of a trace.
 pub(crate) const IGNORE_SERVICE_TIMES: &str =
@@ -153,6 +154,7 @@ const UNIT: Words<Nanos> = Words(&[
     ("min", 60 * SECOND),
 ]);
 
+#[doc(hidden)]
 impl TraceConfig {
     fn check(&self, checker: &mut Checker) {
         let message = ErrorMessage::new("is a URL, but lbsim reads only local files")
@@ -214,7 +216,7 @@ impl TraceConfig {
     }
 
     /// Returns the scaled arrival rate per second, if the scenario states the rate of the file.
-    pub fn stated_rate(&self) -> Option<f64> {
+    pub(crate) fn stated_rate(&self) -> Option<f64> {
         self.rate.map(|rate| rate * self.scale_rate)
     }
 }

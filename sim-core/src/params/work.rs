@@ -38,7 +38,7 @@ impl RunParams {
 
     /// Returns how servers respond to the request with this work if it is a bad request.
     #[inline]
-    pub fn bad_response(&self, work: Work) -> Option<BadResponse> {
+    pub(crate) fn bad_response(&self, work: Work) -> Option<BadResponse> {
         self.fault_schedule.bad_requests.response(work)
     }
 
@@ -46,7 +46,7 @@ impl RunParams {
     ///
     /// The result is a hash of the request, so it needs no storage and no random stream. Bad
     /// requests are always safe to repeat, which is the worst case for the servers.
-    pub fn is_idempotent(&self, work: Work, arrived_ns: Nanos) -> bool {
+    pub(crate) fn is_idempotent(&self, work: Work, arrived_ns: Nanos) -> bool {
         let mut bits = work.to_bits();
         // A traced service time can be the same for all requests.
         if self.work_format == WorkFormat::Traced {

@@ -13,6 +13,7 @@ pub struct Checker {
     /// Paths of the keys that could not be read or have failed a check.
     invalid: Vec<String>,
     /// The errors recorded so far.
+    #[doc(hidden)]
     pub errors: Vec<ConfigError>,
     /// Dotted path of the table or key being checked.
     path: String,

@@ -16,4 +16,5 @@ pub use super::toml_tree::{Entry, TomlNode, Value};
 pub(crate) use super::units::parse_ids;
 pub use super::units::{format_duration, parse_duration};
 pub use super::value_types::{count as whole, *};
-pub use super::values::{reject_ids, text, word};
+pub use super::values::text;
+pub(crate) use super::values::{reject_ids, word};

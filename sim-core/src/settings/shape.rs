@@ -49,7 +49,7 @@ pub enum Shape {
 
 impl Shape {
     /// Leaks this shape, so that another one can contain it.
-    pub fn leak(self) -> &'static Self {
+    pub(crate) fn leak(self) -> &'static Self {
         Box::leak(Box::new(self))
     }
 

@@ -59,7 +59,12 @@ pub(super) fn duration(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Opti
 /// Records that `item` is not a valid range of IDs. `noun` is "servers" or "nodes".
 ///
 /// A bare number could be a count or a single ID, so the error shows how to write both.
-pub fn reject_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, noun: &str, allowed: &str) {
+pub(crate) fn reject_ids(
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+    noun: &str,
+    allowed: &str,
+) {
     let number: Option<u32> = match &item.node.value {
         Value::Text(text) => text.trim().parse().ok(),
         Value::Integer(Some(integer)) => (*integer).try_into().ok(),
@@ -90,7 +95,7 @@ pub fn reject_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, noun: &str, 
 }
 
 /// Reads a string that must be one of `words`.
-pub fn word(
+pub(crate) fn word(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
     words: impl Iterator<Item = &'static str>,

@@ -26,7 +26,7 @@ pub struct UserError {
 
 /// A line below the message of a [`UserError`]. It displays with its label and indentation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Remark {
+pub(crate) enum Remark {
     /// A fact that explains the error.
     Note(String),
     /// A way to fix the error.
@@ -52,12 +52,14 @@ impl UserError {
 
     /// Puts `file: ` in front of the message, and records the file as [`Self::with_file`] does.
     #[must_use]
+    #[doc(hidden)]
     pub fn in_file(self, file: impl fmt::Display) -> Self {
         self.context(&file).with_file(file)
     }
 
     /// Puts `context: ` in front of the message.
     #[must_use]
+    #[doc(hidden)]
     pub fn context(mut self, context: impl fmt::Display) -> Self {
         self.message = format!("{context}: {}", self.message);
         self
@@ -66,6 +68,7 @@ impl UserError {
     /// Records the file that the message names. A file that is already recorded stays, because it
     /// is closer to the cause.
     #[must_use]
+    #[doc(hidden)]
     pub fn with_file(mut self, file: impl fmt::Display) -> Self {
         self.file.get_or_insert_with(|| file.to_string());
         self
@@ -73,7 +76,7 @@ impl UserError {
 
     /// Records the line that the message names, counted from 1.
     #[must_use]
-    pub const fn with_line(mut self, line: usize) -> Self {
+    pub(crate) const fn with_line(mut self, line: usize) -> Self {
         self.line = Some(line);
         self
     }
@@ -108,7 +111,7 @@ impl UserError {
     }
 
     /// Returns the notes and the ways to fix the error, in the order in which they were added.
-    pub fn remarks(&self) -> &[Remark] {
+    pub(crate) fn remarks(&self) -> &[Remark] {
         &self.remarks
     }
 
@@ -163,6 +166,7 @@ impl std::error::Error for UserError {}
 
 /// A line of an input file. It displays as `haproxy.cfg:7`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
 pub struct Location {
     /// The name of the file, as the user gave it.
     pub file: Arc<str>,

@@ -40,7 +40,7 @@ impl TimeGrid {
 
     /// Returns the tick that contains the time `at`. Avoids a division for all realistic times.
     #[inline]
-    pub fn tick_of(&self, at: Nanos) -> u64 {
+    pub(crate) fn tick_of(&self, at: Nanos) -> u64 {
         if at < self.magic_limit_ns {
             ((u128::from(at) * u128::from(self.magic)) >> 64) as u64
         } else {

@@ -11,7 +11,7 @@ pub(super) const GRPC_STATUS: &str = "grpc-status";
 /// Maps a response to an [`Outcome`].
 ///
 /// Return `Failure` for each response that another server might have handled better. A server that
-/// fails at once looks fast, so it gets more requests if its errors count as successes.
+/// fails immediately looks fast, so it gets more requests if its errors count as successes.
 ///
 /// A request is in flight until it is classified. Classify a success by its end, or else the
 /// balancer sees neither the load nor the errors of response bodies.
@@ -49,7 +49,7 @@ pub struct LongLived;
 /// The gRPC codes follow their HTTP mapping in `google/rpc/code.proto`. An error status in the
 /// head ends a request. Any other request ends with its body, unless it is [`LongLived`].
 ///
-/// A client error counts as [`Outcome::Canceled`]. A server that rejects all requests at once then
+/// A client error counts as [`Outcome::Canceled`]. A server that rejects all requests immediately then
 /// gets no more than about its share of them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ByStatus;

@@ -52,7 +52,7 @@ pub use response::{ResponseBody, ResponseFuture, Selected};
 
 use crate::{Balancer, ServerStats};
 
-/// Most errors of the discovery that one `poll_ready` skips. A stream that always fails at once
+/// Most errors of the discovery that one `poll_ready` skips. A stream that always fails immediately
 /// would otherwise block the thread.
 const MAX_DISCOVERY_ERRORS: u32 = 16;
 

@@ -39,7 +39,7 @@ pub(crate) struct MembershipTiming {
 impl MembershipConfig {
     /// Returns the time in which `members` load balancers usually declare a crashed one dead: three
     /// probe intervals to suspect it and to confirm that, and the shortest suspicion timeout.
-    pub fn usual_detection_ns(&self, members: u32) -> u64 {
+    pub(crate) fn usual_detection_ns(&self, members: u32) -> u64 {
         let default_ns = default_suspicion_intervals(members) * self.probe_interval_ns as f64;
         let suspicion_ns = self.suspicion_timeout_ns.unwrap_or(default_ns as u64);
         suspicion_ns.saturating_add(3 * self.probe_interval_ns)

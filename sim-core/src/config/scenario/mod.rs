@@ -160,6 +160,7 @@ impl Scenario {
     /// Returns the scenario as the table of a scenario file in which every key is explicit. Resolving
     /// that gives the same scenario, except that distribution parameters are rounded to whole
     /// nanoseconds.
+    #[doc(hidden)]
     pub fn to_value(&self) -> Value {
         let mut file = to_value(self);
         if let Some((proxy, variant)) = self.policy.system() {
@@ -176,6 +177,7 @@ impl Scenario {
     /// Returns a copy whose policy has no preset or name around it. Policies that behave identically
     /// then give equal scenarios.
     #[must_use]
+    #[doc(hidden)]
     pub fn without_policy_name(&self) -> Self {
         Self {
             policy: self.policy.underlying().clone(),
@@ -186,6 +188,7 @@ impl Scenario {
     /// Returns the scenario with a fixed value for each setting that its other settings make
     /// ineffective. Scenarios for which this is equal can share their runs.
     #[must_use]
+    #[doc(hidden)]
     pub fn without_inert_settings(&self) -> Self {
         let mut scenario = self.clone();
         let checks = self.health.health_checks;

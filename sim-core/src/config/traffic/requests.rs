@@ -8,7 +8,7 @@ use crate::settings::prelude::*;
 use crate::util::rng::mix;
 
 /// The name of the default request kind, which uses the servers' own `service_time` distribution.
-pub const DEFAULT_KIND: &str = "default";
+pub(crate) const DEFAULT_KIND: &str = "default";
 /// 100% in parts per million.
 pub(crate) const ALL_PPM: u32 = 1_000_000;
 
@@ -108,19 +108,20 @@ impl Scenario {
     }
 
     /// Returns the closed-loop clients of each request kind, followed by those of the workload.
+    #[doc(hidden)]
     pub fn closed_loops(&self) -> impl Iterator<Item = Option<&ClosedLoop>> {
         let kind_clients = self.requests.iter().map(|kind| kind.closed_loop.as_ref());
         kind_clients.chain([self.workload.closed_loop.as_ref()])
     }
 
     /// Returns whether opening a connection costs service time on any server.
-    pub fn has_handshakes(&self) -> bool {
+    pub(crate) fn has_handshakes(&self) -> bool {
         self.all_groups().any(|group| group.handshake_ns.is_some())
     }
 
     /// Returns whether load balancers compute each attempt's service time. They must if it depends
     /// on the request kind or on a new connection, which only they know.
-    pub fn nodes_compute_service_time(&self) -> bool {
+    pub(crate) fn nodes_compute_service_time(&self) -> bool {
         !self.requests.is_empty() || self.has_handshakes()
     }
 

@@ -51,8 +51,10 @@ impl<E: Extension> AnySettings for E {
 #[derive(Debug)]
 pub struct CustomExtension {
     /// The name and the default settings.
+    #[doc(hidden)]
     pub table: ExtensionConfig,
     /// See [`Extension::METRICS`].
+    #[doc(hidden)]
     pub metrics: &'static [CustomMetric],
     build: fn(&dyn Any, &mut Simulation, &Scenario) -> Result,
 }

@@ -12,6 +12,7 @@ pub(crate) mod fixture;
 mod load;
 mod percentile;
 mod runs;
+#[doc(hidden)]
 pub mod tables;
 #[cfg(test)]
 mod tests;
@@ -31,7 +32,9 @@ use crate::metrics::run_result::{RunResult, SeriesBin, ServerResult};
 use crate::util::statistics::Direction;
 use crate::util::time::{MILLISECOND, Nanos};
 
+#[doc(hidden)]
 pub use details::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS};
+#[doc(hidden)]
 pub use events::{EVENT_COLUMNS, PERIOD_COLUMNS};
 pub use feature::Feature;
 pub(crate) use percentile::Distribution;
@@ -59,6 +62,7 @@ fn control_bytes(scenario: &Scenario, traffic: &ControlTraffic) -> u64 {
 
 /// A CSV column that identifies or describes a row, rather than holding a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct KeyColumn {
     /// The column's header.
     pub name: &'static str,
@@ -90,6 +94,7 @@ pub struct Metric {
     /// Identifies what is measured.
     pub id: MetricId,
     /// The request kind that is measured, or `None` for all requests.
+    #[doc(hidden)]
     pub scope: Option<&'static str>,
     /// The name that users type and see, including the scope: `export.success_rate`.
     pub name: &'static str,
@@ -100,6 +105,7 @@ pub struct Metric {
     /// Whether higher or lower values are better, or `None` if the metric cannot rank policies.
     pub better: Option<Direction>,
     /// The feature that is measured, or `None` if the metric applies to every scenario.
+    #[doc(hidden)]
     pub feature: Option<Feature>,
     /// Whether the value of a single run is always a whole number.
     pub is_integer: bool,
@@ -107,6 +113,7 @@ pub struct Metric {
     get: fn(&Scenario, &RunResult) -> Option<f64>,
 }
 
+#[doc(hidden)]
 impl Metric {
     /// Returns whether the values are times.
     pub fn is_time(&self) -> bool {
@@ -147,6 +154,7 @@ impl Metric {
 }
 
 /// Returns the metrics of this program: [`METRICS`], followed by those of its extensions.
+#[doc(hidden)]
 pub fn declared_metrics() -> impl Iterator<Item = &'static Metric> {
     METRICS
         .iter()
@@ -190,6 +198,7 @@ const OPTIONAL_ENDINGS: [&str; 7] = [
 
 impl MetricId {
     /// Like [`Self::from_name`], but also accepts a short name such as `p99`, `downtime` or `control_bytes`.
+    #[doc(hidden)]
     pub fn from_short_name(name: &str) -> Option<Self> {
         let endings = OPTIONAL_ENDINGS.map(|ending| format!("{name}{ending}"));
         let mut longer = endings
@@ -199,6 +208,7 @@ impl MetricId {
     }
 
     /// Lists the short names for which [`Self::from_short_name`] returns this metric.
+    #[doc(hidden)]
     pub fn short_names(self) -> impl Iterator<Item = &'static str> {
         let name = self.name();
         let stems = OPTIONAL_ENDINGS.map(|ending| name.strip_suffix(ending));
@@ -209,7 +219,7 @@ impl MetricId {
     }
 
     /// Returns the metric with this name, which must not have a scope. Besides those in
-    /// [`declared_metrics`], any percentile of the latency is a metric, such as `latency_ms_p95`.
+    /// `declared_metrics`, any percentile of the latency is a metric, such as `latency_ms_p95`.
     pub fn from_name(name: &str) -> Option<Self> {
         let mut declared = declared_metrics().map(|metric| metric.id);
         let Some(rank) = name
@@ -233,12 +243,14 @@ impl MetricId {
     }
 
     /// Returns whether this is the mean, a percentile or the maximum of the request latency.
+    #[doc(hidden)]
     pub fn is_latency(self) -> bool {
         matches!(self, Self::LatencyMsMean | Self::LatencyMsMax)
             || self.latency_percentile().is_some()
     }
 
     /// Returns the error rate of the requests whose latency this is, or `None` if it is no latency.
+    #[doc(hidden)]
     pub fn error_rate_of_latency(self) -> Option<Self> {
         match self {
             Self::DuringLatencyMsP99 => Some(Self::DuringErrorRate),
@@ -249,11 +261,13 @@ impl MetricId {
     }
 
     /// Returns the quantile of a metric that is a percentile, such as 0.99 for any p99.
+    #[doc(hidden)]
     pub fn quantile(self) -> Option<f64> {
         self.percentile().map(|(_, rank)| rank.quantile())
     }
 
     /// Returns which percentile of the request latency this is, or `None` for any other metric.
+    #[doc(hidden)]
     pub const fn latency_percentile(self) -> Option<Percentile> {
         match self.percentile() {
             Some((Distribution::Latency, rank)) => Some(rank),
@@ -270,6 +284,7 @@ impl MetricId {
     }
 
     /// Refers to this metric in the request kind named `scope`.
+    #[doc(hidden)]
     pub const fn in_scope(self, scope: &str) -> MetricRef<'_> {
         MetricRef {
             id: self,
@@ -283,6 +298,7 @@ impl MetricId {
 /// Lookups such as `Point::mean` in the job runner accept anything that converts to it: a
 /// [`MetricId`] or a [`&Metric`](Metric). It displays as the name that users type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct MetricRef<'a> {
     /// Identifies what is measured.
     pub id: MetricId,
@@ -373,6 +389,7 @@ impl fmt::Display for MetricRef<'_> {
 
 /// A column of a table that has one row for each server, node or sample interval of a run.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct PartColumn {
     /// The column's header.
     pub name: &'static str,
@@ -587,6 +604,7 @@ fn group(scenario: &Scenario, index: usize) -> Option<(usize, &ServerGroup)> {
 }
 
 /// The columns that follow the axes in `servers.csv`, `nodes.csv` and the time series.
+#[doc(hidden)]
 pub const DETAIL_KEYS: [KeyColumn; 2] = [POLICY_KEY, REPLICATION_KEY];
 
 const POLICY_KEY: KeyColumn = key(
@@ -600,6 +618,7 @@ const REPLICATION_KEY: KeyColumn = key(
 
 /// Returns the metric that a user named, such as `utilization` or `export.success_rate`. Code
 /// that knows its metric uses [`MetricId`] instead.
+#[doc(hidden)]
 pub fn metric(name: &str) -> Option<&'static Metric> {
     MetricRef::parse(name).map(MetricRef::metric)
 }

@@ -15,7 +15,7 @@ type Build<T> = Box<dyn Fn(&[f64]) -> T + Send + Sync>;
 
 /// The tables that the load balancers of a run use. They have one type, because a run has one policy.
 #[derive(Clone, Debug, Default)]
-pub struct SharedTables(Arc<Mutex<Vec<Entry>>>);
+pub(crate) struct SharedTables(Arc<Mutex<Vec<Entry>>>);
 
 impl SharedTables {
     /// Returns the table of `fleet`. Calls `build` if no load balancer uses one.

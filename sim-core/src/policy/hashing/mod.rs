@@ -26,7 +26,7 @@ pub(crate) trait HashTable {
 
 /// The salted hash functions of one run.
 #[derive(Clone, Copy, Debug)]
-pub struct Hasher(u64);
+pub(crate) struct Hasher(u64);
 
 impl Hasher {
     /// Creates hash functions that differ for each `salt`.
@@ -36,7 +36,7 @@ impl Hasher {
 
     /// Returns the hash of a request key.
     #[inline]
-    pub const fn key(self, key: u64) -> u64 {
+    pub(crate) const fn key(self, key: u64) -> u64 {
         mix(mix(key) ^ self.0)
     }
 

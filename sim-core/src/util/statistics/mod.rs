@@ -5,6 +5,7 @@ pub(crate) mod pooled;
 use statrs::distribution::{ContinuousCDF, StudentsT};
 
 /// Confidence level of every interval that lbsim reports.
+#[doc(hidden)]
 pub const CONFIDENCE: f64 = 0.95;
 
 /// Whether lower or higher values of a metric are better.
@@ -18,15 +19,8 @@ pub enum Direction {
 }
 
 impl Direction {
-    /// Returns the name of the direction in JSON output.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Less => "less",
-            Self::More => "more",
-        }
-    }
-
     /// Returns the factor, 1 or -1, after which lower values are better.
+    #[doc(hidden)]
     pub const fn sign(self) -> f64 {
         match self {
             Self::Less => 1.0,
@@ -37,6 +31,7 @@ impl Direction {
 
 /// An estimate with its confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
+#[doc(hidden)]
 pub struct Interval {
     /// The estimate: a sample mean, or a percentile of several runs together.
     pub mean: f64,
@@ -71,6 +66,7 @@ impl Interval {
 
 /// Returns the mean of independent values with its Student-t interval, or `None` if there are no
 /// values.
+#[doc(hidden)]
 pub fn mean_interval(values: &[f64], confidence: f64) -> Option<Interval> {
     let n = values.len() as f64;
     let degrees = (values.len() as u32).checked_sub(1)?;
@@ -86,6 +82,7 @@ pub fn mean_interval(values: &[f64], confidence: f64) -> Option<Interval> {
 
 /// The mean difference between paired values, such as two policies on the same seeds.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
+#[doc(hidden)]
 pub struct PairedDifference {
     /// Mean and confidence interval of `value - baseline`.
     pub interval: Interval,
@@ -116,7 +113,7 @@ impl PairedDifference {
 ///
 /// With common random numbers, this interval is much narrower than one from independent runs. The
 /// slices must have the same length.
-pub fn paired_difference(
+pub(crate) fn paired_difference(
     values: &[f64],
     baseline: &[f64],
     confidence: f64,
@@ -144,6 +141,7 @@ fn variance(values: &[f64]) -> Option<f64> {
 /// Returns the two-sided critical value of Student's t-distribution.
 ///
 /// `degrees` must be at least 1, and `confidence` in `(0, 1)`.
+#[doc(hidden)]
 pub fn student_t(degrees: u32, confidence: f64) -> f64 {
     let distribution = StudentsT::new(0.0, 1.0, degrees.into()).expect("at least two values");
     // The last bits depend on the platform's `ln` and `exp`, and would show in CSV files.

@@ -76,6 +76,7 @@ settings! {
     }
 }
 
+#[doc(hidden)]
 impl NetworkFault {
     /// Returns whether the fault affects the messages of `channel`.
     pub const fn affects(&self, channel: Channel) -> bool {
@@ -304,6 +305,7 @@ impl Route {
 
 impl Channel {
     /// Returns the name of these messages in a sentence, such as `health checks`.
+    #[doc(hidden)]
     pub const fn noun(self) -> &'static str {
         match self {
             Self::All => "messages",
