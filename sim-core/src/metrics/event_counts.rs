@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::run_result::ServerResult;
 use crate::settings::assumed::Counter;
 
-/// The number of events of each `Counter`. The [routine](Counter::is_routine) counters stay 0.
+/// The number of events of each `Counter`. Events that occur in every run that has their feature
+/// are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventCounts([u64; Counter::COUNT]);
 

@@ -1,4 +1,4 @@
-//! What was measured about each `Event` of a run, and in the
+//! What was measured about each fault event of a run, and in the
 //! periods between its faults.
 
 use serde::{Deserialize, Serialize};
@@ -27,8 +27,9 @@ pub struct EventResult {
     pub at_ns: Nanos,
     /// When the load balancers noticed the event.
     pub notices: Notices,
-    /// The attempts that the event's servers had received at each of
-    /// `Event::share_times_ns`.
+    /// The attempts that the event's servers had received at three times: the previous event at any
+    /// of these servers (or the start of the run), this event, and the next such event (or the end
+    /// of the measurement window).
     pub attempts: [u64; 3],
     /// The attempts that all servers had received at the same times.
     pub all_attempts: [u64; 3],

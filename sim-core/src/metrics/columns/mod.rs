@@ -218,8 +218,8 @@ impl MetricId {
             .filter(move |short| Self::from_short_name(short) == Some(self))
     }
 
-    /// Returns the metric with this name, which must not have a scope. Besides those in
-    /// `declared_metrics`, any percentile of the latency is a metric, such as `latency_ms_p95`.
+    /// Returns the metric with this name, which must not have a scope. Besides the declared
+    /// metrics, any percentile of the latency is a metric, such as `latency_ms_p95`.
     pub fn from_name(name: &str) -> Option<Self> {
         let mut declared = declared_metrics().map(|metric| metric.id);
         let Some(rank) = name
