@@ -12,8 +12,8 @@ const FLEET: &str = "duration = '12s'\nwarmup = '1s'\nreplications = 1\npolicy =
                      service_time.exponential.mean = '20ms'\n";
 const CRASH: &str = "[[faults]]\ncrash = {}\n";
 
-/// Guessed names, the key that they mean, and a part of the tip for an option.
-const GUESSES: [(&str, &str, &str); 7] = [
+/// Names that users try, the key that they mean, and a part of the tip for an option.
+const TRIED_NAMES: [(&str, &str, &str); 7] = [
     (
         "capacity server_capacity max_concurrent_requests",
         "servers.N.concurrency",
@@ -66,8 +66,8 @@ fn assert_lists_first(arguments: &str, name: &str) {
 }
 
 #[test]
-fn a_guessed_option_key_or_search_word_leads_to_the_setting() {
-    for (names, key, option) in GUESSES {
+fn an_unknown_option_key_or_search_word_leads_to_the_setting() {
+    for (names, key, option) in TRIED_NAMES {
         for name in names.split(' ') {
             let as_option = reject(FLEET, &format!("--{} 1", name.replace('_', "-")));
             assert_contains(&as_option, &[option]);
@@ -88,7 +88,7 @@ fn a_guessed_option_key_or_search_word_leads_to_the_setting() {
 }
 
 #[test]
-fn a_guess_that_spells_a_key_leads_to_that_key() {
+fn a_name_that_spells_a_key_leads_to_that_key() {
     for (name, key) in [
         ("health-check-timeout", "health_checks.timeout"),
         ("gossip-fanout", "gossip.fanout"),
@@ -105,7 +105,7 @@ fn a_part_of_a_real_key_outranks_a_concept() {
 }
 
 #[test]
-fn a_guessed_fault_leads_to_the_real_fault() {
+fn an_unknown_fault_leads_to_the_real_fault() {
     for (name, option, line) in [
         ("recover", "crash(for=5s)", "for = \"5s\""),
         ("recovery", "crash(for=5s)", "for = \"5s\""),
@@ -131,7 +131,7 @@ fn gossip_as_a_boolean_leads_to_the_design() {
 }
 
 #[test]
-fn a_guess_in_place_of_a_required_key_is_one_error() {
+fn a_name_in_place_of_a_required_key_is_one_error() {
     let error = reject(&FLEET.replace("concurrency", "capacity"), "");
     assert!(error.ends_with(": 1 error"), "{error}");
 }

@@ -18,16 +18,16 @@ static CONCEPTS: LazyLock<Vec<Concept>> =
 #[derive(Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct Concept {
-    /// A guess refers to the concept if it contains one of these names.
+    /// An input refers to the concept if it contains one of these names.
     names: Vec<String>,
     /// Words that give a name another meaning, such as `queue` in `--queue-capacity`.
     #[serde(default)]
     unless: Vec<String>,
     /// The scenario key of the setting, followed by related keys.
     pub keys: Vec<String>,
-    /// The advice for a guessed option or key.
+    /// The advice for an unknown option or key.
     pub setting: Advice,
-    /// The advice for a guessed fault, if it differs from `setting`.
+    /// The advice for an unknown fault, if it differs from `setting`.
     pub fault: Option<Advice>,
 }
 
@@ -54,11 +54,11 @@ pub struct Line {
 }
 
 impl Concept {
-    /// Returns the concept that a guessed option, fault, key or search word refers to. Case and
+    /// Returns the concept that an unknown option, fault, key or search word refers to. Case and
     /// punctuation are ignored, so `--healthcheck` equals `health_check`.
-    pub fn find(guess: &str) -> Option<&'static Self> {
+    pub fn find(input: &str) -> Option<&'static Self> {
         CONCEPTS.iter().find(|concept| {
-            contains_any(guess, &concept.names) && !contains_any(guess, &concept.unless)
+            contains_any(input, &concept.names) && !contains_any(input, &concept.unless)
         })
     }
 
@@ -84,7 +84,7 @@ impl Concept {
         needs_advice.then_some(concept)
     }
 
-    /// Returns whether a guess in the dotted `table` means this concept. The table of a specific
+    /// Returns whether an unknown key in the dotted `table` means this concept. The table of a specific
     /// feature has its own timeouts and latencies, so the list of its keys helps more there.
     fn applies_in(&self, table: &str) -> bool {
         let segments: Vec<&str> = table.split('.').collect();
@@ -97,9 +97,9 @@ impl Concept {
 }
 
 impl Advice {
-    /// Formats the advice for the name `guess`, with an example in the syntax of its `origin`.
-    pub(super) fn describe(&self, guess: &str, origin: &Origin) -> String {
-        let meaning = match find_spelled_key(guess) {
+    /// Formats the advice for the name `input`, with an example in the syntax of its `origin`.
+    pub(super) fn describe(&self, input: &str, origin: &Origin) -> String {
+        let meaning = match find_spelled_key(input) {
             Some(key) if key.contains('.') => format!("the key is `{key}`, and {}", self.meaning),
             _ => self.meaning.clone(),
         };
@@ -147,12 +147,12 @@ pub fn advise_on_key(error: &ConfigError) -> Option<String> {
     Some(advice.describe(&error.key, &error.origin))
 }
 
-/// Returns the scenario key that differs from `guess` only in case, in punctuation or in the plural
+/// Returns the scenario key that differs from `input` only in case, in punctuation or in the plural
 /// of a table's name, such as `health_checks.timeout` for `--health-check-timeout`.
-pub fn find_spelled_key(guess: &str) -> Option<&'static str> {
-    let guess = to_letters(guess);
+pub fn find_spelled_key(input: &str) -> Option<&'static str> {
+    let input = to_letters(input);
     let mut paths = KEYS.iter().map(|key| key.path);
-    paths.find(|path| guess == to_letters(path) || guess == to_letters(&path.replace("s.", ".")))
+    paths.find(|path| input == to_letters(path) || input == to_letters(&path.replace("s.", ".")))
 }
 
 /// Returns whether `text` contains one of `words`, ignoring case and punctuation.
