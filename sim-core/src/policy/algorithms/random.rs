@@ -7,7 +7,7 @@
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `random` policy.
+    /// Settings of the `random` policy, which Envoy and many other proxies offer.
     pub struct RandomConfig {
         /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, CapacityGate;

@@ -7,7 +7,7 @@
 use crate::policy::prelude::*;
 
 settings! {
-    /// Settings of the `round_robin` policy.
+    /// Settings of the `round_robin` policy, which gRPC and most proxies offer.
     pub struct RoundRobinConfig {
         /// Start each load balancer at a random server. If false, all load balancers begin with the
         /// same server and move in lockstep.

@@ -10,7 +10,7 @@ use crate::policy::prelude::*;
 use crate::policy::view::draw_weighted;
 
 settings! {
-    /// Settings of the `weighted_random` policy.
+    /// Settings of the `weighted_random` policy, which AWS ALB and many proxies offer.
     pub struct WeightedRandomConfig {
         /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, CapacityGate;
