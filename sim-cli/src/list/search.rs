@@ -1,6 +1,7 @@
 //! Finds the entries of a reference list that match a word.
 
 use lbsim_report::format::concepts::{Concept, find_spelled_key};
+use lbsim_runner::study::KEYS;
 use sim_core::config::policy_known_as;
 
 use super::terms::is_known_as;
@@ -41,10 +42,11 @@ impl Searchable for Key {
 
     fn meant_by(word: &str) -> Vec<&'static str> {
         let mut paths = Vec::from_iter(find_spelled_key(word));
-        // A dotted word such as `lie.latency` already names a key.
-        if !word.contains('.')
-            && let Some(concept) = Concept::find(word)
-        {
+
+        // `lie.latency` already names a key, whereas `servers.latency` names only a concept.
+        let path = to_listed_path(word);
+        let is_part_of_key = word.contains('.') && KEYS.iter().any(|key| key.path.contains(&path));
+        if !is_part_of_key && let Some(concept) = Concept::find(word) {
             paths.extend(concept.keys.iter().map(String::as_str));
         }
         paths

@@ -102,6 +102,7 @@ fn a_name_that_spells_a_key_leads_to_that_key() {
 fn a_part_of_a_real_key_outranks_a_concept() {
     assert_lists_first("keys lie.latency", "faults.N.lie.latency");
     assert_lists_first("keys gossip.fan", "gossip.fanout");
+    assert_lists_first("keys servers.capacity", "servers.N.concurrency");
 }
 
 #[test]

@@ -89,7 +89,7 @@ impl Concept {
     fn applies_in(&self, table: &str) -> bool {
         let segments: Vec<&str> = table.split('.').collect();
         match segments[..] {
-            ["" | "servers"] | ["servers" | "faults", _] => true,
+            ["" | "servers" | "nodes"] | ["servers" | "faults", _] => true,
             ["faults", _, kind] => self.keys.contains(&format!("faults.N.{kind}")),
             _ => self.keys[0].starts_with(&format!("{table}.")),
         }
@@ -128,7 +128,7 @@ impl Line {
 /// Returns the tip for an unknown command-line `option`, if its name refers to a concept.
 pub fn advise_on_option(option: &str) -> Option<String> {
     // The examples turn a feature on, which is the opposite of what `--no-gossip` asks for.
-    if option.starts_with("--no-") {
+    if option.starts_with("--no-") || option.starts_with("--disable-") {
         return None;
     }
 
