@@ -12,6 +12,7 @@ use clap::{CommandFactory, FromArgMatches};
 use lbsim_report::exit_codes::{EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
 use lbsim_report::format::concepts::advise_on_option;
 use lbsim_report::format::{break_line, max_width, set_terminal_width};
+use lbsim_runner::study::KEYS;
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
 use sim_core::engine::prelude::CustomExtension;
@@ -196,14 +197,14 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
         None if option.starts_with("--") => advise_on_option(option),
         tip => tip,
     };
+    // `--fanout` names a key, so it is no typo of `--fault`.
+    let is_typo = usage.get(ContextKind::SuggestedArg).is_some() && !is_name_of_key(option);
     let tip = match (usage.kind(), known_tip) {
         (UnknownArgument | InvalidSubcommand, Some(tip)) => tip,
         (UnknownArgument, None) if !commands.is_empty() => {
             format!("{option} is an option of: {}", commands.join(", "))
         }
-        (UnknownArgument, None)
-            if option.starts_with("--") && usage.get(ContextKind::SuggestedArg).is_none() =>
-        {
+        (UnknownArgument, None) if option.starts_with("--") && !is_typo => {
             "a setting without an option is `--set KEY=VALUE`; `lbsim list keys WORD` finds its key"
                 .to_owned()
         }
@@ -221,6 +222,13 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
         ContextValue::StyledStrs(vec![wrap_tip(&tip).into()]),
     );
     usage
+}
+
+/// Returns whether `option`, such as `--slow-start`, is named like the last part of a scenario key.
+fn is_name_of_key(option: &str) -> bool {
+    let name = option.trim_start_matches('-').replace('-', "_");
+    KEYS.iter()
+        .any(|key| key.path.rsplit('.').next() == Some(&name))
 }
 
 /// Wraps a tip so that it fits to the right of clap's label.

@@ -6,8 +6,8 @@ use lbsim_report::format::concepts::{Advice, Concept, Line};
 use crate::support::sandbox::{Row, Sandbox, assert_contains, collapse_whitespace, number};
 
 /// Four servers at a utilization of 25%, with a latency of about 20 ms.
-const FLEET: &str = "duration = '12s'\nwarmup = '1s'\nreplications = 1\npolicy = 'round_robin'\n\
-                     nodes.count = 4\nworkload.arrivals.constant.rate = '200/s'\n\
+const FLEET: &str = "duration = '12s'\nwarmup = '1s'\nreplications = 1\npolicy = 'random'\n\
+                     [nodes]\ncount = 4\n[workload]\narrivals.poisson.rate = '200/s'\n\
                      [[servers]]\ncount = 4\nconcurrency = 4\n\
                      service_time.exponential.mean = '20ms'\n";
 const CRASH: &str = "[[faults]]\ncrash = {}\n";
@@ -93,7 +93,10 @@ fn a_name_that_spells_a_key_leads_to_that_key() {
         ("health-check-timeout", "health_checks.timeout"),
         ("gossip-fanout", "gossip.fanout"),
     ] {
-        assert_contains(&reject(FLEET, &format!("--{name} 1")), &[key]);
+        let error = reject(FLEET, &format!("--{name} 1"));
+        assert_contains(&error, &[&format!("--set {key}=VALUE")]);
+        assert!(!error.contains("interval"), "{error}");
+
         assert_lists_first(&format!("keys {}", name.replace('-', " ")), key);
     }
 }
@@ -142,6 +145,9 @@ fn other_mistakes_keep_their_advice() {
     for (options, advice) in [
         ("--queue-capacity 1", "lbsim list keys WORD"),
         ("--p99-latency 1s", "lbsim list keys WORD"),
+        ("--fanout 3", "lbsim list keys WORD"),
+        ("--slow-start 30s", "lbsim list keys WORD"),
+        ("--falt crash", "'--fault'"),
         ("--slo-latency 1s", "'--slo'"),
         ("--no-gossip", "lbsim list keys WORD"),
         ("--set gossip=false", "\"off\""),
@@ -186,20 +192,19 @@ fn a_parameter_of_several_policies_is_listed_once() {
     assert_lists_first(&format!("keys {of_one_policy}"), of_one_policy);
 }
 
-/// Adds `line` to its table in `scenario`, in place of any line with the same key.
+/// Adds `line` to its table in `scenario`, in place of the next line with the same key.
 fn add_line(scenario: &str, line: &Line) -> String {
     let (key, _) = line.toml.split_once('=').expect("an assignment");
-    let mut lines: Vec<&str> = scenario.lines().collect();
-    lines.retain(|other| !other.starts_with(key));
+    let Some(table) = &line.table else {
+        return format!("{}\n{scenario}", line.toml);
+    };
+    let (before, after) = scenario.split_once(table).unwrap_or((scenario, ""));
 
-    match &line.table {
-        None => lines.insert(0, &line.toml),
-        Some(table) => match lines.iter().position(|other| other == table) {
-            Some(header) => lines.insert(header + 1, &line.toml),
-            None => lines.extend([table.as_str(), &line.toml]),
-        },
+    let mut lines: Vec<&str> = after.lines().collect();
+    if let Some(index) = lines.iter().position(|other| other.starts_with(key)) {
+        lines.remove(index);
     }
-    lines.join("\n")
+    format!("{before}\n{table}\n{}{}", line.toml, lines.join("\n"))
 }
 
 fn simulate(scenario: &str, options: &str) -> Row {
@@ -223,6 +228,11 @@ fn follow(advice: &Advice, scenario: &str, metric: &str) -> f64 {
         "{edited}"
     );
     number(&with_options, metric)
+}
+
+/// Allows 7%, which is about three standard errors of a mean of the 2,200 requests in `FLEET`.
+fn assert_close(name: &str, actual: f64, expected: f64) {
+    assert!((actual / expected - 1.0).abs() < 0.07, "{name}: {actual}");
 }
 
 #[test]
@@ -249,26 +259,54 @@ fn the_example_of_each_setting_takes_effect() {
     ] {
         let advice = &Concept::find(name).expect(name).setting;
         let actual = follow(advice, &format!("{FLEET}{faults}"), metric);
-        assert!((actual / expected - 1.0).abs() < 0.07, "{name}: {actual}");
+        assert_close(name, actual, expected);
     }
 }
 
 #[test]
+fn the_example_of_each_option_takes_effect() {
+    for (name, metric, expected) in [
+        ("rate", "utilization", 0.5),
+        ("servers", "utilization", 0.025),
+        // Each of 40 heartbeats per second reaches eight load balancers.
+        ("balancers", "reports_per_s", 320.0),
+    ] {
+        let advice = &Concept::of_option(name).expect(name).setting;
+        assert_close(name, follow(advice, FLEET, metric), expected);
+    }
+
+    let slo = &Concept::of_option("slo").expect("a concept").setting;
+    let edited = add_line(FLEET, &slo.lines[0]);
+    for (scenario, options) in [(FLEET, slo.options.as_str()), (&edited, "")] {
+        let report = Sandbox::with_scenario(scenario).stdout(&format!("run small.toml {options}"));
+        assert_contains(&report, &["error rate <= 0.1%"]);
+    }
+}
+
+#[test]
+fn the_example_of_health_checks_also_works_after_gossip() {
+    let options = &Concept::find("health").expect("a concept").setting.options;
+    let run = simulate(FLEET, &format!("--design gossip {options}"));
+    assert_close(options, number(&run, "health_checks_per_s"), 16.0);
+}
+
+#[test]
 fn the_example_of_each_fault_takes_effect() {
-    for (name, without_fault, metric) in [
-        ("capacity", "", "latency_ms_p99"),
-        ("latency", "", "service_ms_mean"),
-        ("network latency", "", "latency_ms_mean"),
-        ("gossip", "--design gossip", "view_age_ms_p99"),
-        (
-            "health check",
-            "--set health_checks.interval=1s",
-            "imbalance_gini",
-        ),
+    // No fault overloads a server at this rate, and the time before the fault is negligible.
+    let fleet = FLEET.replace("200/s", "100/s").replace("12s", "300s");
+
+    for (name, metric, expected) in [
+        // One of four servers becomes an M/M/1 queue at 50%, which doubles its latency.
+        ("capacity", "latency_ms_mean", 20.0 + 20.0 / 4.0),
+        ("latency", "service_ms_mean", 20.0 + 80.0 / 4.0),
+        ("network latency", "latency_ms_mean", 20.0 + 100.0 / 4.0),
+        // One of four load balancers misses 75% of the heartbeats. Its report is older than k
+        // intervals of 100 ms with a probability of 0.75^k, and 4% of its requests are 1% of all.
+        ("gossip", "view_age_ms_p99", 100.0 * 0.04_f64.log(0.75)),
+        // One of four servers gets no requests.
+        ("health check", "imbalance_gini", 0.25),
     ] {
         let advice = Concept::find(name).expect(name).fault.as_ref().expect(name);
-        let before = number(&simulate(FLEET, without_fault), metric);
-        let after = follow(advice, FLEET, metric);
-        assert!(after > 1.3 * before, "{name}: from {before} to {after}");
+        assert_close(name, follow(advice, &fleet, metric), expected);
     }
 }

@@ -15,10 +15,13 @@ static CONCEPTS: LazyLock<Vec<Concept>> =
     LazyLock::new(|| built_in(include_str!("concepts.toml"), "concept"));
 
 /// Something that users look for under another name than that of its setting.
-#[derive(Deserialize, PartialEq, Eq)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Concept {
+    /// The option for the setting, without dashes. Users also try its name as a top-level key.
+    option: Option<String>,
     /// An input refers to the concept if it contains one of these names.
+    #[serde(default)]
     names: Vec<String>,
     /// Words that give a name another meaning, such as `queue` in `--queue-capacity`.
     #[serde(default)]
@@ -32,7 +35,7 @@ pub struct Concept {
 }
 
 /// An explanation, with the same example for a command line and for a scenario file.
-#[derive(Deserialize, PartialEq, Eq)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Advice {
     /// A clause that names the setting.
@@ -44,7 +47,7 @@ pub struct Advice {
 }
 
 /// A line of a scenario file.
-#[derive(Deserialize, PartialEq, Eq)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Line {
     /// The header below which the line belongs, such as `[[servers]]`. `None` for a top-level key.
@@ -65,6 +68,10 @@ impl Concept {
     /// Returns the concept that the unknown key in `error` refers to. Returns `None` for any other
     /// error, and if the parser has already found the key that the user meant.
     pub(super) fn of_unknown_key(error: &ConfigError) -> Option<&'static Self> {
+        if let Some(concept) = Self::of_option_used_as_key(error) {
+            return Some(concept);
+        }
+
         let concept = Self::find(&error.key)?;
         let (table, _) = error.key.rsplit_once('.').unwrap_or_default();
         if !concept.applies_in(table) {
@@ -84,6 +91,25 @@ impl Concept {
         needs_advice.then_some(concept)
     }
 
+    /// Returns the concept of an option, such as `--rate`, if `error` is about a key with that name.
+    fn of_option_used_as_key(error: &ConfigError) -> Option<&'static Self> {
+        let name = match error.kind {
+            ErrorKind::UnknownKey => error.key.strip_prefix("workload.").unwrap_or(&error.key),
+            // `--set servers=4` is a type error, because `servers` is a list. For the same mistake in
+            // a file, the parser's own advice is more useful.
+            ErrorKind::WrongType if error.origin != Origin::File => &error.key,
+            _ => return None,
+        };
+        Self::of_option(&name.replace('_', "-"))
+    }
+
+    /// Returns the concept that the option with this `name`, such as `service-time`, sets.
+    pub fn of_option(name: &str) -> Option<&'static Self> {
+        CONCEPTS
+            .iter()
+            .find(|concept| concept.option.as_deref() == Some(name))
+    }
+
     /// Returns whether an unknown key in the dotted `table` means this concept. The table of a specific
     /// feature has its own timeouts and latencies, so the list of its keys helps more there.
     fn applies_in(&self, table: &str) -> bool {
@@ -99,10 +125,18 @@ impl Concept {
 impl Advice {
     /// Formats the advice for the name `input`, with an example in the syntax of its `origin`.
     pub(super) fn describe(&self, input: &str, origin: &Origin) -> String {
-        let meaning = match find_spelled_key(input) {
-            Some(key) if key.contains('.') => format!("the key is `{key}`, and {}", self.meaning),
-            _ => self.meaning.clone(),
-        };
+        let meaning = &self.meaning;
+
+        // An example would mislead if it set another key than the one that the user asked for.
+        if let Some(key) = find_spelled_key(input)
+            && !self.options.contains(key)
+        {
+            return match origin {
+                Origin::Option(_) => format!("write `--set {key}=VALUE`; {meaning}"),
+                _ => format!("the key is `{key}`; {meaning}"),
+            };
+        }
+
         let example = match origin {
             Origin::Option(_) | Origin::Override(_) => format!("`{}`", self.options),
             Origin::File => {
@@ -110,7 +144,7 @@ impl Advice {
                 lines.join(", and ")
             }
             // A sweep file has neither options nor the tables of a scenario.
-            Origin::Overlay => return meaning,
+            Origin::Overlay => return meaning.clone(),
         };
         format!("{meaning}; for example, write {example}")
     }

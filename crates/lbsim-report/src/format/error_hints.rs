@@ -13,21 +13,6 @@ use sim_core::settings::units::parse_duration;
 
 use super::concepts::{Concept, advise_on_key};
 
-/// Words that users mistake for scenario keys, mostly the names of command-line options. Each word
-/// is followed by the real key and an example value.
-const INTENDED_KEYS: [(&str, &str, &str); 6] = [
-    ("rate", "workload.arrivals.poisson.rate", "1200/s"),
-    ("balancers", "nodes.count", "4"),
-    ("servers", "servers.0.count", "40"),
-    ("concurrency", "servers.0.concurrency", "12"),
-    (
-        "service_time",
-        "servers.0.service_time.exponential.mean",
-        "60ms",
-    ),
-    ("slo", "slo.error_rate", "'<= 0.1%'"),
-];
-
 /// Returns `errors` without duplicates, and without the errors that are only a consequence of a
 /// misspelled or misplaced key. Errors for common mistakes get a specific fix.
 pub fn clarify(errors: &[ConfigError]) -> Vec<ConfigError> {
@@ -54,39 +39,24 @@ fn follows_from(error: &ConfigError, cause: &ConfigError) -> bool {
     }
     let is_missing = matches!(error.quick_fixes[..], [QuickFix::AddLine(_)]);
     let table = cause.key.rsplit_once('.').map_or("", |(table, _)| table);
-    if let Some(concept) = Concept::of_unknown_key(cause) {
-        let name = concept.keys[0].rsplit('.').next().unwrap_or_default();
-        return is_missing && error.key == join(table, name);
-    }
-    if let [QuickFix::Replace(name)] = &cause.quick_fixes[..] {
-        return is_missing && error.key == join(table, name);
-    }
-    let Some((key, _)) = intended_key(cause) else {
-        return false;
+
+    let Some(concept) = Concept::of_unknown_key(cause) else {
+        return match &cause.quick_fixes[..] {
+            [QuickFix::Replace(name)] => is_missing && error.key == join(table, name),
+            _ => false,
+        };
     };
-    if error.key == key {
+
+    // A server's setting at the top level was probably meant for the first group.
+    let group = if table.is_empty() { "servers.0" } else { table };
+    let intended_key = concept.keys[0].replace("servers.N", group);
+    if error.key == intended_key {
         is_missing
     } else {
         // An error about an enclosing table is a consequence too. For example, writing `rate` for
         // `workload.arrivals.poisson.rate` leaves `workload` incomplete.
-        !error.key.is_empty() && path_covers(&error.key, key)
+        !error.key.is_empty() && path_covers(&error.key, &intended_key)
     }
-}
-
-/// Returns the key that the user probably meant and an example value, or `None` if `error` is not
-/// about a word in `INTENDED_KEYS`.
-fn intended_key(error: &ConfigError) -> Option<(&'static str, &'static str)> {
-    let word = match error.kind {
-        ErrorKind::UnknownKey => error.key.strip_prefix("workload.").unwrap_or(&error.key),
-        // `--set servers=4` is a type error, because `servers` is not a number, and probably means
-        // `servers.0.count`. For the same mistake in a file, the parser's own advice is more
-        // useful.
-        ErrorKind::WrongType if error.origin != Origin::File => &error.key,
-        _ => return None,
-    };
-    let word = word.replace('-', "_");
-    let (_, key, example) = INTENDED_KEYS.iter().find(|(name, ..)| *name == word)?;
-    Some((key, example))
 }
 
 /// Returns whether the user wrote a plain duration where a distribution is expected, such as
@@ -132,9 +102,7 @@ fn describe_switch(error: &ConfigError) -> Option<String> {
 
 /// Returns a copy of `error`. If the error is a common mistake, the copy suggests a specific fix.
 pub fn with_hint(error: &ConfigError) -> ConfigError {
-    let specific_fix = suggest_intended_key(error)
-        .or_else(|| advise_on_key(error))
-        .or_else(|| describe_switch(error));
+    let specific_fix = advise_on_key(error).or_else(|| describe_switch(error));
     if let Some(fix) = specific_fix {
         // This fix replaces the general advice.
         ConfigError {
@@ -149,16 +117,6 @@ pub fn with_hint(error: &ConfigError) -> ConfigError {
     } else {
         error.clone()
     }
-}
-
-/// Names the key that the user probably meant, with an example if the error is in an option.
-fn suggest_intended_key(error: &ConfigError) -> Option<String> {
-    let (key, example) = intended_key(error)?;
-    Some(if error.origin.is_option() {
-        format!("write {key}={example}")
-    } else {
-        format!("the key is `{key}`")
-    })
 }
 
 /// Shows how to write the rejected duration as the mean of a distribution.
@@ -199,7 +157,8 @@ mod tests {
             (
                 "arrivals.poisson.rate",
                 "rate",
-                "the key is `workload.arrivals.poisson.rate`",
+                "the request rate is `workload.arrivals.poisson.rate`; for example, write \
+                 `arrivals.poisson.rate = \"400/s\"` in [workload]",
             ),
             (
                 "service_time.exponential.mean",
@@ -219,11 +178,37 @@ mod tests {
     }
 
     #[test]
-    fn the_suggested_overrides_are_valid() {
-        for (word, key, example) in INTENDED_KEYS {
-            let tried = fixes(VALID, &[(word.to_owned(), "4".to_owned())]);
-            assert_eq!(tried[0], format!("write {key}={example}"));
-            let suggested = [(key.to_owned(), example.to_owned())];
+    fn a_wrong_name_explains_a_missing_key_only_in_its_own_group() {
+        for mistake in [
+            "[[servers]]\ncount = 2\ncapacity = 4\nservice_time.constant.mean = '5ms'",
+            "[[faults]]\ncapacity.limit = 1",
+        ] {
+            let text = format!("{VALID}{mistake}");
+            assert_eq!(fixes(&text, &[]).len(), 1, "{mistake}");
+
+            let incomplete = text.replace("concurrency = 4", "");
+            assert_eq!(fixes(&incomplete, &[]).len(), 2, "{mistake}");
+        }
+    }
+
+    #[test]
+    fn the_name_of_an_option_leads_to_a_key_that_takes_the_same_value() {
+        for (name, key, value) in [
+            ("rate", "workload.arrivals.poisson.rate", "4/s"),
+            ("balancers", "nodes.count", "4"),
+            ("servers", "servers.N.count", "4"),
+            ("concurrency", "servers.N.concurrency", "4"),
+            (
+                "service_time",
+                "servers.N.service_time.exponential.mean",
+                "4ms",
+            ),
+            ("slo", "slo.error_rate", "'<= 4%'"),
+        ] {
+            let tried = fixes(VALID, &[(name.to_owned(), value.to_owned())]);
+            assert!(tried[0].contains(&format!("`{key}`")), "{tried:?}");
+
+            let suggested = [(key.replace(".N.", ".0."), value.to_owned())];
             assert_eq!(fixes(VALID, &suggested), [""; 0], "{key}");
         }
     }
