@@ -12,8 +12,8 @@ use crate::format::number::{millis, percentage, pluralize};
 use crate::format::table::Table;
 use crate::format::{style, wrap};
 
-/// Formats the output of `lbsim sweep fleets`: what was simulated, the ranking of the policies, the
-/// fleets in which a policy does worst, and `footer`.
+/// Formats the output of `lbsim sweep fleets`: what was simulated, the ranking of the policies, and
+/// the fleets in which a policy does worst.
 ///
 /// The worst fleets are listed only for the highest-ranked of the policies that the user chose, or
 /// for all of those policies with `is_verbose`.
@@ -22,7 +22,6 @@ pub fn screen(
     entry: &LeagueEntry,
     replications: usize,
     is_verbose: bool,
-    footer: Facts,
 ) -> String {
     let standings = league.standings();
     let candidates: Vec<(&Standing<'_>, &Candidate)> = standings
@@ -54,7 +53,9 @@ pub fn screen(
     if league.seed_set() != SeedSet::Reporting {
         next_steps.push("`lbsim sweep fleets-report` for a result to publish, after tuning");
     }
-    parts.push(footer.rows("Next", next_steps).to_string());
+    if !next_steps.is_empty() {
+        parts.push(Facts::new().rows("Next", next_steps).to_string());
+    }
     parts.join("\n")
 }
 

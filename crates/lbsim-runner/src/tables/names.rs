@@ -10,7 +10,7 @@ use sim_core::metrics::columns::tables::{
 };
 
 use super::cost::COST_KEYS;
-use super::{Axes, PART_TABLES, PERIOD_TABLE, SERVER_NAME_KEYS, column_names};
+use super::{Axes, PART_TABLES, PERIOD_TABLE, SERVER_NAME_KEYS, SERVER_SERIES_TABLE, column_names};
 use crate::results::Results;
 
 /// Returns the name of the column for a key or a metric. The name has no dots, because Altair, SQL
@@ -51,7 +51,9 @@ fn list_columns(results: &Results) -> Vec<(String, String)> {
         &SERVER_NAME_KEYS,
     ]
     .concat();
-    let tables = PART_TABLES.iter().chain([&PERIOD_TABLE]);
+    let tables = PART_TABLES
+        .iter()
+        .chain([&PERIOD_TABLE, &SERVER_SERIES_TABLE]);
     let parts = tables.flat_map(|table| table.columns).chain(EVENT_COLUMNS);
     let fixed = keys
         .iter()

@@ -12,17 +12,18 @@ use lbsim_report::analysis::verdict;
 use lbsim_report::describe::assertions::describe;
 use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
-use lbsim_report::exit_codes::{EXIT_TEMPORARY, test_exit_code};
+use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::format::join_with_and;
 use lbsim_runner::files;
 use lbsim_runner::journal::Retention;
 use lbsim_runner::results::Verb;
 use lbsim_runner::results_dir::{self, Access};
+use lbsim_runner::runs::Runs;
 use lbsim_runner::simulate::Shard;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
-use super::pipeline::{CommandResults, SharedArgs, describe_files};
+use super::pipeline::{CommandResults, SharedArgs};
 use super::setup::PlannedSetup;
 use super::sweep::is_results_directory;
 use crate::error::CliError;
@@ -71,6 +72,24 @@ impl RunArgs {
         };
         reject(&problem, "give each axis one value, or use `lbsim sweep`")
     }
+
+    /// Writes the files that `--out` and `--log` ask for, and returns their descriptions.
+    fn write_files(
+        &self,
+        command: &CommandResults<'_>,
+        runs: &Runs,
+    ) -> Result<Vec<String>, CliError> {
+        let mut files = Vec::new();
+        if let Some(out) = &self.shared.out {
+            command.write(out, runs)?;
+            files.push(command.describe_files(out));
+        }
+        if let Some(log) = &self.log {
+            request_log::write(log, &command.results.points[0].scenario, &command.input)?;
+            files.push(format!("{} (access log)", log.display()));
+        }
+        Ok(files)
+    }
 }
 
 /// Runs `lbsim run`. Exits with 1 if a check in the scenario's `[expect]` table fails, or if the
@@ -95,26 +114,6 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
     let command = CommandResults::new(shared, planned, &runs)?;
 
-    let mut files = Vec::new();
-    if let Some(out) = &shared.out {
-        command.write(out, &runs)?;
-        files.push(describe_files(out));
-    }
-    if let Some(log) = &args.log {
-        request_log::write(log, &command.results.points[0].scenario, &command.input)?;
-        files.push(format!("{} (access log)", log.display()));
-    }
-
-    print_outcome(shared, &command, &files)
-}
-
-/// Prints the report, or only the failures and warnings with `--quiet`. Returns the exit code for the
-/// checks of `[expect]` and the SLO. `files` describes the files that were written.
-fn print_outcome(
-    shared: &SharedArgs,
-    command: &CommandResults<'_>,
-    files: &[String],
-) -> Result<ExitCode, CliError> {
     let failed_checks: Vec<_> = command
         .report
         .assertions
@@ -134,9 +133,9 @@ fn print_outcome(
         text.extend(failed_checks.iter().map(|check| describe(check) + "\n"));
         text
     } else {
-        command.format(shared.out.as_deref(), files)
+        command.format(shared.out.as_deref())
     };
-    terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
+    command.print_then_write(&text, || args.write_files(&command, &runs))?;
 
     let has_passed = failed_checks.is_empty() && failed_limits.is_empty();
     Ok(test_exit_code(has_passed))

@@ -2,17 +2,14 @@
 //! is this ranking, called a league table, instead of the usual table of results.
 
 use std::path::Path;
-use std::process::ExitCode;
 
 use lbsim_fleets::league::League;
-use lbsim_report::format::facts::Facts;
 use lbsim_report::{json, text};
 use lbsim_runner::sweep::fleets::LeagueEntry;
 use sim_core::UserError;
 
 use crate::commands::pipeline::SharedArgs;
 use crate::error::CliError;
-use crate::terminal;
 
 /// Fails if the user passed `--metric`, `--why` or `--slo`, which do not apply to the ranking that
 /// `lbsim sweep fleets` prints.
@@ -31,27 +28,26 @@ pub fn check_options(args: &SharedArgs) -> Result<(), UserError> {
     }
 }
 
-/// Prints the ranking of the policies, as text or as JSON. `directory` is where the results are
-/// saved. Fails if an option does not apply to the ranking, or if the output cannot be written.
-pub fn present(
+/// Formats the ranking of the policies, as text or as JSON. `directory` is where the results are
+/// saved. Fails if an option does not apply to the ranking.
+pub fn format(
     args: &SharedArgs,
     league: &League,
     entry: &LeagueEntry,
     replications: usize,
     directory: &Path,
-) -> Result<ExitCode, CliError> {
+) -> Result<String, CliError> {
     check_options(args)?;
     if args.json {
-        return terminal::print(&json::league::document(league, entry, directory));
+        return Ok(json::league::document(league, entry, directory));
     }
     if args.quiet {
-        return Ok(ExitCode::SUCCESS);
+        return Ok(String::new());
     }
-    let files = format!(
-        "{}: league.csv, scores.csv, fleets.csv",
-        directory.display()
-    );
-    let footer = Facts::new().row("Files", files);
-    let screen = text::league::screen(league, entry, replications, args.verbose, footer);
-    terminal::print(&screen)
+    Ok(text::league::screen(
+        league,
+        entry,
+        replications,
+        args.verbose,
+    ))
 }
