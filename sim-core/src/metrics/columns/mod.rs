@@ -576,7 +576,7 @@ fn window_ns(scenario: &Scenario) -> Nanos {
 }
 
 /// Returns the intervals of the time series that lie inside the measurement window.
-pub(super) fn window_bins<'a>(scenario: &Scenario, result: &'a RunResult) -> &'a [SeriesBin] {
+pub(crate) fn window_bins<'a>(scenario: &Scenario, result: &'a RunResult) -> &'a [SeriesBin] {
     bins_from(scenario, result, scenario.window().start)
 }
 
