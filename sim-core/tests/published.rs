@@ -9,7 +9,7 @@ use sim_core::messages::attempt_result::{AttemptResult, Status};
 use sim_core::params::RunParams;
 use sim_core::policy::PolicyState;
 use sim_core::policy::view::blocklist::BlockReasons;
-use sim_core::policy::view::{Candidates, Freshness, View};
+use sim_core::policy::view::{Candidates, FailureCutoff, View};
 use sim_core::util::ids::{NodeId, ServerId};
 use sim_core::util::rng::{Purpose, SimRng, stream};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
@@ -55,12 +55,12 @@ impl Node {
     }
 
     fn try_choose(&mut self) -> Option<u32> {
-        let freshness = Freshness::new(
+        let cutoff = FailureCutoff::new(
             &self.params.context.ticks,
             0,
             self.params.context.heartbeat_timeout_ns,
         );
-        let candidates = Candidates::new(&self.view, &freshness, self.at_ns, None);
+        let candidates = Candidates::new(&self.view, &cutoff, self.at_ns, None);
         self.policy
             .choose(&candidates, &mut self.stream)
             .map(|server| server.0)

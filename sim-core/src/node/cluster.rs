@@ -164,7 +164,7 @@ impl ClusterView {
         }
     }
 
-    /// Makes the node announce its departure in its next [`Self::tick`].
+    /// Makes the node announce its departure in its next [`Self::run_timers`].
     pub(crate) fn leave(&mut self) {
         if let Some(protocol) = &mut self.protocol {
             protocol.is_leaving = true;
@@ -184,14 +184,14 @@ impl ClusterView {
     }
 
     /// Announces a pending departure, or runs the protocol's timers that are due.
-    pub(crate) fn tick(&mut self, context: &mut PeerContext<'_>) {
+    pub(crate) fn run_timers(&mut self, context: &mut PeerContext<'_>) {
         let Some(protocol) = &mut self.protocol else {
             return;
         };
         if std::mem::take(&mut protocol.is_leaving) {
             self.drive(context, Membership::leave);
         } else if protocol.due <= context.quantum {
-            self.drive(context, Membership::tick);
+            self.drive(context, Membership::run_timers);
             self.reassign(context);
         }
     }
