@@ -15,7 +15,7 @@ pub(crate) struct Heartbeat {
     pub(crate) version: u32,
     /// When the server measured the `values`. It is at least 1.
     pub(crate) sent_quantum: u32,
-    /// When the heartbeat first reached any node. The failure timeout runs from then. Gossip passes this
+    /// When this copy first reached a node. The failure timeout runs from then. Gossip passes this
     /// time on unchanged, so that an old heartbeat cannot revive a dead server. A real node would send it
     /// as an age, and would compare no clocks.
     pub(crate) heard_quantum: u32,

@@ -15,7 +15,7 @@ impl NodeStep<'_> {
     /// Returns the fallback server for a request without an eligible server, if the scenario allows
     /// a fallback. The server `avoid` is chosen only if no other server is equally healthy.
     #[inline]
-    pub(super) fn choose_fallback(
+    pub(super) fn fallback_if_configured(
         &mut self,
         at_ns: Nanos,
         avoid: Option<ServerId>,

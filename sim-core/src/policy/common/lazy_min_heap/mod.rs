@@ -1,4 +1,5 @@
-//! A min-heap with lazy invalidation: finds the eligible server with the lowest key.
+//! A min-heap with lazy invalidation: finds the eligible server with the lowest key. For
+//! `lowest_latency`, a server is *eligible* if it is available and not full.
 //!
 //! Every heartbeat changes a key, and a node can receive far more heartbeats than requests. An
 //! indexed heap would move an entry for each change. This heap never searches for an entry.
@@ -44,7 +45,7 @@ const MAX_ENTRIES_PER_SERVER: usize = 2;
 /// 2. Every eligible server whose current key is below `limit` has a live entry with at most that
 ///    key. The caller maintains this by calling [`Self::offer`] when a key falls or a server becomes
 ///    eligible. So if the top entry is live and current, no eligible server has a lower key.
-/// 3. All entries are below `limit`, and there are at most [`MAX_ENTRIES_PER_SERVER`] per server.
+/// 3. All entries are below `limit`, and their number is at most n times [`MAX_ENTRIES_PER_SERVER`].
 ///
 /// Ranks break ties; see [`Self::advance_rank`].
 ///

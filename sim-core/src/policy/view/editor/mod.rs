@@ -80,13 +80,13 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
         self.policy.on_response(server, state, result);
     }
 
-    /// Merges `heartbeats` in order. Those that are outdated or implausible change nothing.
+    /// Merges `heartbeats` in order. Those that are outdated change nothing.
     #[expect(clippy::inline_always, reason = "a step often has only one heartbeat")]
     #[inline(always)]
     pub(crate) fn merge(&mut self, heartbeats: &[Heartbeat]) {
         self.view.prefetch(heartbeats);
 
-        // A policy that keeps no structure of loads, such as `random`, saves most of the calls.
+        // This is true by default. A policy that keeps no structure of loads, such as `random`, opts out.
         let tracks_reports = self.policy.tracks_reports();
         for heartbeat in heartbeats {
             let must_notify = match self.view.merge(heartbeat) {
@@ -101,7 +101,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     }
 
     /// Merges a heartbeat that a peer has passed on. The failure timeout runs from when the heartbeat first
-    /// reached any node, unless this node has heard from the server since then.
+    /// reached a node, unless this node has heard from the server since then.
     pub(crate) fn merge_relayed(&mut self, heartbeat: &Heartbeat) {
         let known = self.heard_quantum(ServerId(heartbeat.server));
         let heard_quantum = known.max(heartbeat.heard_quantum);
@@ -136,9 +136,9 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
         }
     }
 
-    /// Records that `server` rejected a request, by raising its estimated load to its capacity. It counts
-    /// as full until its next heartbeat, or until a request from this node ends there. Without heartbeats,
-    /// nothing changes.
+    /// Records that `server` rejected a request, by raising its estimated load to its capacity. The
+    /// estimate then changes as usual: with the next heartbeat, and with this node's requests if the view
+    /// corrects loads. Without heartbeats, nothing changes.
     pub(crate) fn mark_full(&mut self, server: ServerId) {
         if self.has_heartbeats {
             self.change(server, |view| {
