@@ -108,28 +108,29 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
         self.merge(&[heartbeat.arriving_in(heard_quantum.into())]);
     }
 
-    /// Corrects the last report of `server` if the status of a response contradicts it.
+    /// Corrects the last report of `server` if the status of a response at `at_ns` contradicts it.
     #[expect(
         clippy::inline_always,
         reason = "most responses need only the comparison"
     )]
     #[inline(always)]
-    pub(crate) fn apply_status(&mut self, server: ServerId, status: Status) {
+    pub(crate) fn apply_status(&mut self, server: ServerId, status: Status, at_ns: Nanos) {
         match status {
             Status::Full => self.mark_full(server),
-            Status::Refused => self.mark_slowest(server),
+            Status::Refused => self.mark_slowest(server, at_ns),
             _ => {}
         }
     }
 
-    /// Gives a server that has refused a connection the highest latency until its next report. Without
-    /// heartbeats, nothing changes, because no report might ever follow.
+    /// Gives a server that has refused a connection the highest latency until its next report. In a design
+    /// that passes on no reports, the mark expires instead.
     ///
     /// Such a server never fills up, so it would attract requests. It must not count as full either,
     /// because its next report can come long after it has recovered.
     #[cold]
-    fn mark_slowest(&mut self, server: ServerId) {
-        if self.has_heartbeats && self.selects_by_reports {
+    fn mark_slowest(&mut self, server: ServerId, at_ns: Nanos) {
+        if self.marks_refusals && !self.states[server].has_refused() {
+            self.view.schedule_end_of_refusal(server, at_ns);
             self.change(server, |view| {
                 view.states[server].latency_ns = ServerState::REFUSED_LATENCY_NS;
             });
@@ -140,7 +141,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     /// estimate then changes as usual: with the next heartbeat, and with this node's requests if the view
     /// corrects loads. Without heartbeats, nothing changes.
     pub(crate) fn mark_full(&mut self, server: ServerId) {
-        if self.has_heartbeats {
+        if self.has_load_heartbeats {
             self.change(server, |view| {
                 let state = &mut view.states[server];
                 let load = state.load(view.corrects_load);

@@ -56,9 +56,12 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
         });
     }
 
-    /// Resets the loads and latencies from responses that have expired by `at_ns`.
+    /// Resets the loads and latencies from responses and refusals that have expired by `at_ns`.
     #[inline]
-    pub(crate) fn expire_response_reports(&mut self, at_ns: Nanos) {
+    pub(crate) fn expire_reports(&mut self, at_ns: Nanos) {
+        while let Some(server) = self.view.take_expired_refusal(at_ns) {
+            self.change(server, |view| view.states[server].reset_load());
+        }
         while let Some(server) = self.view.take_expired_report(at_ns) {
             self.change(server, |view| view.states[server].reset_load());
         }
