@@ -50,16 +50,21 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     /// Applies a change to `server`, and passes the server's new state to the policy.
     #[inline]
     fn change<T>(&mut self, server: ServerId, apply: impl FnOnce(&mut View) -> T) -> T {
+        let before = self.view.states[server];
         let outcome = apply(self.view);
-        self.policy
-            .on_state_change(server, &self.view.states[server]);
+
+        let after = &self.view.states[server];
+        self.view.has_changed |= *after != before;
+        self.policy.on_state_change(server, after);
         outcome
     }
 
     /// Passes the state of `server` to the policy, after a change that was already applied.
     #[inline]
     fn notify(&mut self, server: ServerId) {
-        self.change(server, |_| ());
+        self.view.has_changed = true;
+        self.policy
+            .on_state_change(server, &self.view.states[server]);
     }
 
     /// Counts an attempt as sent to `server` at `at_ns`, and calls [`Policy::on_send`].
@@ -85,6 +90,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     #[inline(always)]
     pub(crate) fn merge(&mut self, heartbeats: &[Heartbeat]) {
         self.view.prefetch(heartbeats);
+        self.view.has_changed |= !heartbeats.is_empty();
 
         // This is true by default. A policy that keeps no structure of loads, such as `random`, opts out.
         let tracks_reports = self.policy.tracks_reports();
