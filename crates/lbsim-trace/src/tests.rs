@@ -97,7 +97,19 @@ fn bad_lines_are_reported_and_skipped() {
         (
             "\"1,1,a\n2,1,a\n3,1,\"a,\"\"b\"\n",
             2,
-            "shop.csv:2: the line has 1 of 2 fields",
+            "shop.csv:2: a line ends inside quotes here, and lbsim does not read line breaks in a field",
+        ),
+        // The line that opens the quote has all that a request needs.
+        (
+            "1,1,\"a\nb\"\n2,1,a\n",
+            2,
+            "shop.csv:3: a line ends inside quotes",
+        ),
+        // A closed quote on the previous line explains nothing.
+        (
+            "1,1,\"a\"\nb\n2,1,a\n",
+            2,
+            "shop.csv:3: the line has 1 of 2 fields",
         ),
         (
             &format!("1,1,{}\n2,1,a\n", "a".repeat(1 << 20)),

@@ -36,6 +36,8 @@ pub enum BadLine {
     NotJson,
     /// A line of a text log has no timestamp.
     NoTimestamp,
+    /// The line of a table cannot be read, and it or the previous line ends inside a quoted field.
+    LineBreakInField,
     /// The line ends before the last field that is needed.
     TooFewFields {
         /// The number of fields in the line.
@@ -89,6 +91,9 @@ impl fmt::Display for BadLine {
             ),
             Self::NotJson => f.write_str("the line is not a JSON object"),
             Self::NoTimestamp => f.write_str("the line has no timestamp"),
+            Self::LineBreakInField => f.write_str(
+                "a line ends inside quotes here, and lbsim does not read line breaks in a field",
+            ),
             Self::TooFewFields { actual, expected } => {
                 write!(f, "the line has {actual} of {expected} fields")
             }
