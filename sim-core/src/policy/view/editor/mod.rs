@@ -145,7 +145,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
 
     /// Records that `server` rejected a request, by raising its estimated load to its capacity. The
     /// estimate then changes as usual: with the next heartbeat, and with this node's requests if the view
-    /// corrects loads. Without heartbeats, nothing changes.
+    /// corrects loads. If heartbeats bring no loads, nothing changes.
     pub(crate) fn mark_full(&mut self, server: ServerId) {
         if self.has_load_heartbeats {
             self.change(server, |view| {
