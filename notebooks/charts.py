@@ -20,8 +20,9 @@ DASHES = [[1, 0], [6, 3], [2, 2], [9, 3, 2, 3]]
 
 # Axis titles by column. `title_of` derives the others from the name of the column.
 TITLES = {
+    "balancers": "load balancers",
     "control_bytes_per_s": "control traffic (bytes/s)",
-    "heartbeat_interval_ms": "heartbeat interval (ms)",
+    "heartbeat_ms": "heartbeat interval (ms)",
     "herd_index": "requests to the most selected server",
     "nodes": "load balancers",
     "ns_per_request": "time per request (ns)",

@@ -10,7 +10,7 @@ DATA = Path(__file__).resolve().parent.parent / "data"
 # The benchmarks, and the file that identifies the results of each. Other results have a manifest.
 BENCHMARKS = {"fleets": "league.csv", "scalability": "scale.csv"}
 # These columns always hold counts or a verdict. If a sweep varies the whole table of that name, `NAME_text` has the axis.
-FIXED_COLUMNS = ("servers", "nodes", "slo")
+FIXED_COLUMNS = ("servers", "slo")
 UNITS_MS = {"ns": 1e-6, "us": 1e-3, "ms": 1.0, "s": 1e3, "min": 6e4, "h": 3.6e6}
 
 

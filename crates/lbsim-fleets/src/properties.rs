@@ -309,6 +309,7 @@ pub struct Properties {
     /// The initial number of servers.
     pub servers: u32,
     /// The number of load balancers.
+    #[serde(rename = "balancers")]
     pub nodes: u32,
     /// The arrival rate, in percent of the capacity of the healthy fleet.
     pub load: u32,

@@ -128,9 +128,9 @@ fn a_sweep_file_takes_an_example_ranges_and_options() {
     let sandbox = sandbox();
     sandbox.write("ranges.toml", "base = 'herd'\naxes.nodes.count = '1..4:x2'");
     let ranges = "ranges.toml --policy random --rate 100 --duration 3s";
-    assert_eq!(column(&sandbox, ranges, "nodes"), ["1", "2", "4"]);
+    assert_eq!(column(&sandbox, ranges, "balancers"), ["1", "2", "4"]);
     assert_eq!(
-        column(&sandbox, &format!("{ranges} --balancers 3,5"), "nodes"),
+        column(&sandbox, &format!("{ranges} --balancers 3,5"), "balancers"),
         ["3", "5"]
     );
     // The file's baseline is another policy.
@@ -138,7 +138,7 @@ fn a_sweep_file_takes_an_example_ranges_and_options() {
         column(
             &sandbox,
             "sweep.toml --policy adaptive --set heartbeat.interval=15ms",
-            "heartbeat_interval"
+            "heartbeat"
         ),
         ["15ms"]
     );

@@ -115,10 +115,7 @@ fn tables_agree_with_each_other() {
         assert!((difference - number(&row["latency_ms_mean_diff"])).abs() < 1e-9);
         let [point, baseline] = ["point", "baseline_point"].map(|key| number(&row[key]) as usize);
         assert_eq!(points[baseline]["policy"], "random");
-        assert_eq!(
-            points[baseline]["heartbeat_interval"],
-            points[point]["heartbeat_interval"]
-        );
+        assert_eq!(points[baseline]["heartbeat"], points[point]["heartbeat"]);
     }
     for row in &points {
         let mean = mean(&row["point"]);

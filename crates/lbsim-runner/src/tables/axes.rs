@@ -1,15 +1,17 @@
 //! Builds the CSV columns that show each point's value for the keys that a sweep varies (its axes).
 
-use sim_core::config::Scenario;
+use sim_core::config::{Scenario, ServerGroup};
 use sim_core::util::format::unique;
 
+use super::float_cell;
 use super::names::column_name;
-use super::{SIZE_KEYS, float_cell, size_cells};
 use crate::results::Results;
+use crate::sweep::changes::{FAULTS, TRAFFIC};
 use crate::sweep::values::{Quantity, Unit};
 
-/// The tables of a scenario that have the name of a column with a count or a verdict.
-const TAKEN_NAMES: [&str; 4] = ["servers", "nodes", "requests", "slo"];
+/// The tables of a scenario that have the name of a column with a count or a verdict. An axis for such
+/// a table gets the suffix `_text`.
+const TAKEN_NAMES: [&str; 3] = ["servers", "requests", "slo"];
 
 /// The columns of all axes of a sweep.
 pub struct Axes {
@@ -18,11 +20,9 @@ pub struct Axes {
 
 /// A column with one cell per point.
 pub(super) struct AxisColumn {
-    /// The swept key, with its dots and with any suffix such as `_ms`.
+    /// The option of the swept key, or else the key with its dots, and any suffix such as `_ms`.
     pub name: String,
     pub cells: Vec<String>,
-    /// The column `servers` or `nodes`, if the axis only repeats that column.
-    pub repeated_size: Option<&'static str>,
 }
 
 impl Axes {
@@ -34,12 +34,25 @@ impl Axes {
     ) -> Self {
         let (values, scenarios): (Vec<_>, Vec<_>) = points.unzip();
 
+        let texts_of =
+            |index: usize| -> Vec<&str> { values.iter().map(|point| &*point[index]).collect() };
+        let options: Vec<_> = (0..keys.len())
+            .map(|index| find_option(&keys[index], &texts_of(index), &scenarios))
+            .collect();
+
         let mut all_columns = Vec::new();
         for (index, key) in keys.iter().enumerate() {
-            let texts: Vec<&str> = values.iter().map(|point| &*point[index]).collect();
-            let mut key_columns = columns(key, &texts);
-            key_columns[0].repeated_size = find_repeated_size(key, &texts, &scenarios);
-            all_columns.extend(key_columns);
+            // Two axes can have the same option, as `traffic` and a request rate do. The first gets
+            // its name, unless another axis has that name as its key.
+            let is_taken = |option: &&str| {
+                options[..index].contains(&Some(option)) || keys.iter().any(|key| key == option)
+            };
+            let texts = texts_of(index);
+            all_columns.extend(match options[index].filter(|option| !is_taken(option)) {
+                Some(option) => columns(option, &texts),
+                None if TAKEN_NAMES.contains(&&**key) => columns(&format!("{key}_text"), &texts),
+                None => columns(key, &texts),
+            });
         }
         Self {
             columns: all_columns,
@@ -63,25 +76,49 @@ impl Axes {
 
 impl AxisColumn {
     pub fn header(&self) -> String {
-        column_name(self.repeated_size.unwrap_or(&self.name))
+        column_name(&self.name)
     }
 }
 
-/// Returns `servers` or `nodes` if `key` is a `count` in that table, and equals the total at every
-/// point. `texts` and `scenarios` have one entry per point.
-fn find_repeated_size(key: &str, texts: &[&str], scenarios: &[&Scenario]) -> Option<&'static str> {
-    let path: Vec<_> = key.split('.').collect();
-    let [table, .., "count"] = path[..] else {
-        return None;
+/// Returns the name of the command-line option that has the same effect as the axis `key`, with `_` for
+/// each `-`. Returns `None` if there is no such option, or if it has the name of the key.
+///
+/// `texts` holds the value of the axis at each point, and `scenarios` the scenario of each point.
+fn find_option(key: &str, texts: &[&str], scenarios: &[&Scenario]) -> Option<&'static str> {
+    let is_total = |count: fn(&Scenario) -> u32| {
+        let totals = scenarios.iter().map(|scenario| count(scenario).to_string());
+        totals.eq(texts.iter().copied())
+    };
+    // An option sets a key in all groups of servers, whereas an axis may set it in only one.
+    let is_shared = |are_equal: fn(&ServerGroup, &ServerGroup) -> bool| {
+        let mut pairs = scenarios
+            .iter()
+            .flat_map(|scenario| scenario.servers.array_windows());
+        pairs.all(|[group, next]| are_equal(group, next))
     };
 
-    let index = SIZE_KEYS.iter().position(|size| size.name == table)?;
-    let totals = scenarios
-        .iter()
-        .map(|scenario| size_cells(scenario).swap_remove(index));
-    totals
-        .eq(texts.iter().copied())
-        .then_some(SIZE_KEYS[index].name)
+    let option = match key.split('.').collect::<Vec<_>>()[..] {
+        [TRAFFIC] | ["workload", "arrivals", "poisson" | "constant", "rate"] => "rate",
+        ["workload", "arrivals", "trace", "file"] => "trace",
+        ["servers", _, "count"] if is_total(Scenario::configured_count) => "servers",
+        ["servers", _, "concurrency"] if is_shared(|a, b| a.concurrency == b.concurrency) => {
+            "concurrency"
+        }
+        ["servers", _, "service_time"] | ["servers", _, "service_time", "exponential", "mean"]
+            if is_shared(|a, b| a.service_time == b.service_time) =>
+        {
+            "service_time"
+        }
+        ["nodes", "count"] if is_total(|scenario| scenario.nodes.count) => "balancers",
+        ["heartbeat", "interval"] => "heartbeat",
+        ["workload", "timeout"] => "timeout",
+        ["workload", "retries", "attempt_timeout"] => "attempt_timeout",
+        ["workload", "retries", "max"] => "retries",
+        ["workload", "client_retries", "max"] => "client_retries",
+        [FAULTS] => "fault",
+        _ => return None,
+    };
+    Some(option)
 }
 
 /// Builds the CSV columns for the swept key `key`. `texts` holds the key's value at each point.
@@ -90,13 +127,9 @@ fn find_repeated_size(key: &str, texts: &[&str], scenarios: &[&Scenario]) -> Opt
 /// example, `500us` is `0.5` in `KEY_ms`.
 ///
 /// If only some values are plain numbers, the other values move to `KEY_text`, so that each column
-/// has one type. The values of a key in [`TAKEN_NAMES`] always go to `KEY_text`.
+/// has one type.
 fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
-    let mut columns = if TAKEN_NAMES.contains(&key) {
-        vec![build_column(format!("{key}_text"), texts, str::to_owned)]
-    } else {
-        split_by_type(key, texts)
-    };
+    let mut columns = split_by_type(key, texts);
 
     let quantities = texts.iter().filter_map(|text| quantity(text));
     for unit in unique(quantities.map(|(unit, _)| unit)) {
@@ -140,7 +173,6 @@ fn build_column(name: String, texts: &[&str], cell: impl Fn(&str) -> String) -> 
     AxisColumn {
         name,
         cells: texts.iter().copied().map(cell).collect(),
-        repeated_size: None,
     }
 }
 

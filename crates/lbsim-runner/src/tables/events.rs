@@ -12,7 +12,7 @@ use crate::results::Results;
 /// The columns of `events.csv` that say what happened.
 pub const EVENT_KEYS: [KeyColumn; 3] = [
     KeyColumn {
-        name: "fault",
+        name: "kind",
         meaning: "The kind of fault.",
     },
     KeyColumn {

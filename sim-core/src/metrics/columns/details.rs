@@ -155,7 +155,7 @@ columns! {
     latency_ms_p99: "ms" =
         (bin.counts.with_latency() > 0).then(|| milliseconds(bin.latency_p99_ns));
     /// Servers that accept requests at the end of the interval.
-    servers: "servers" = bin.servers;
+    servers_accepting: "servers" = bin.servers;
     /// Attempts in service at the end of the interval.
     active: "attempts" = bin.active;
     /// Attempts in backlogs at the end of the interval.
