@@ -53,6 +53,39 @@ fn a_new_scenario_names_its_trace_by_a_relative_path() {
 }
 
 #[test]
+fn the_advice_on_missing_runs_names_shards_only_if_one_has_run() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.shard("0/2", "shard");
+    sandbox.assert_rejects("sweep shard", "run it again without --shard");
+
+    // A command that fails leaves the directory as an interruption does.
+    let (code, _, _) = sandbox.lbsim("sweep sweep.toml --via exit --out whole");
+    assert_ne!(code, 0);
+    let (_, _, stderr) = sandbox.lbsim("sweep whole");
+    assert!(
+        stderr.contains("run it again") && !stderr.contains("shard"),
+        "{stderr}"
+    );
+}
+
+#[test]
+fn reading_a_data_frame_changes_no_saved_file() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.sweep("out");
+    let read_all = || {
+        let paths = files(&sandbox.path("out")).into_iter();
+        paths
+            .map(|path| (fs::read(&path).ok(), path))
+            .collect::<Vec<_>>()
+    };
+
+    let saved = read_all();
+    sandbox.stdout("sweep out --metric p50 --slo p99=1ms --frame frame.json");
+    assert!(sandbox.read("frame.json").contains("missed"));
+    assert!(read_all() == saved);
+}
+
+#[test]
 fn shards_from_two_working_directories_belong_to_one_sweep() {
     let first = sandbox_with_trace();
     let second = sandbox_with_trace();
