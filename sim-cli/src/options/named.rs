@@ -12,15 +12,20 @@ pub struct Named {
     pub settings: Vec<(String, Value)>,
 }
 
+/// Splits `NAME(A,B)` into the name and the parts in the parentheses.
+pub fn split_settings(text: &str) -> (&str, Vec<&str>) {
+    match text.strip_suffix(')').and_then(|rest| rest.split_once('(')) {
+        Some((name, "")) => (name.trim(), Vec::new()),
+        Some((name, settings)) => (name.trim(), split_list(settings)),
+        None => (text, Vec::new()),
+    }
+}
+
 impl Named {
     /// Parses `NAME` or `NAME(KEY=VALUE,...)`, and fails on any other form. The error message ends
     /// with `syntax`, the caller's description of the valid forms.
     pub fn parse(text: &str, syntax: &str) -> Result<Self, String> {
-        let (name, parts) = match text.strip_suffix(')').and_then(|rest| rest.split_once('(')) {
-            Some((name, "")) => (name.trim(), Vec::new()),
-            Some((name, settings)) => (name.trim(), split_list(settings)),
-            None => (text, Vec::new()),
-        };
+        let (name, parts) = split_settings(text);
         if name.is_empty() || name.contains(['(', ')', '{', '=', '*', '/']) {
             return Err(syntax.to_owned());
         }
