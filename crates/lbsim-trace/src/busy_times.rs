@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use sim_core::config::BASELINE_REQUESTS;
+use sim_core::config::REQUESTS_BEFORE_FAULT;
 use sim_core::util::time::Nanos;
 
 /// The rate after a request is measured over each of these numbers of requests. The small numbers rule out
@@ -17,12 +17,12 @@ const SPACING: u64 = 2;
 /// Returns some of the ascending `arrivals_ns` after which requests keep arriving. Panics if there are
 /// no arrivals.
 ///
-/// The best times for a fault come first. [`BASELINE_REQUESTS`] or half of a shorter trace precede them, and
+/// The best times for a fault come first. [`REQUESTS_BEFORE_FAULT`] or half of a shorter trace precede them, and
 /// at least a quarter of the requests follow. The earlier times and then the later times come next, for
 /// runs that measure only a part of the trace.
 pub fn find(arrivals_ns: &[Nanos]) -> Vec<Nanos> {
     let count = arrivals_ns.len();
-    let best = BASELINE_REQUESTS.min(count / 2)..count - count / 4;
+    let best = REQUESTS_BEFORE_FAULT.min(count / 2)..count - count / 4;
     let limits = LOOKAHEADS.map(|lookahead| SpanLimit::new(arrivals_ns, best.clone(), lookahead));
     let mut times_ns = select_times(arrivals_ns, best.clone(), &limits);
 

@@ -1,0 +1,169 @@
+//! Tests the default limit on the p99, and the baseline from which it follows, on small simulations.
+
+use std::collections::BTreeSet;
+
+use sim_core::config::FaultKind;
+use sim_core::util::time::MILLISECOND;
+
+use super::*;
+use crate::execute::Executor;
+use crate::simulate::simulate;
+
+/// The servers can serve 800 requests per second, so 500 are spare. Requests hardly queue, and take 21 ms
+/// with the network delay. The default limit on the p99 is therefore 42 ms.
+const FLEET: &str = "duration = '20s'\nreplications = 1\npolicy = 'round_robin'\nnodes.count = 1
+    servers = [{ count = 4, concurrency = 4, service_time.constant.mean = '20ms' }]
+    workload.arrivals.poisson.rate = '300/s'";
+
+/// Simulates [`FLEET`] with one fault. `changes` are entries such as `seed = 2`, separated by semicolons.
+fn simulate_fault(fault: &str, changes: &str) -> Point {
+    let mut overrides = vec![("faults".to_owned(), format!("[{{ {fault} }}]"))];
+    for change in changes.split_terminator("; ") {
+        let (key, value) = change.split_once(" = ").expect(change);
+        overrides.push((key.to_owned(), value.to_owned()));
+    }
+
+    let study = Study::parse(FLEET, &overrides, &|_| unreachable!()).expect(fault);
+    let results = simulate(study, &Executor::new(Some(1))).expect("no trace");
+    results.expect("not stopped").points.remove(0)
+}
+
+fn downtime_s(point: &Point) -> f64 {
+    point.downtime().expect("an incident").median_s
+}
+
+/// Each fault starts at 5 s. If a fault leaves N requests waiting, the queues empty N / 500 s after its end.
+#[test]
+fn every_kind_of_fault_has_the_downtime_that_arithmetic_gives() {
+    let two_nodes = "nodes.count = 2";
+    let cache = "workload.keys.uniform.count = 40; servers.0.concurrency = 16; \
+        servers.0.cache = { size = 40, initial = 'warm', miss_penalty.constant.mean = '40ms' }";
+    #[rustfmt::skip]
+    let rows = [
+        ("for = '3s', crash.servers = 4", "", 3.0),
+        ("for = '3s', fail_fast.servers = 4", "", 3.0),
+        ("for = '8s', flap = { servers = 4, period = '4s' }", "", 4.0),
+        ("for = '3s', network = { servers = 4, traffic = 'requests', delay = '15ms' }", "", 3.0),
+        // A request takes 39 ms, which is within the limit, and then 45 ms.
+        ("for = '3s', slow = { servers = 4, factor = 1.9 }", "servers.0.concurrency = 16", 0.0),
+        ("for = '3s', slow = { servers = 4, factor = 2.2 }", "servers.0.concurrency = 16", 3.0),
+        // No request fails, but 900 wait.
+        ("for = '3s', pause.servers = 4", "heartbeat = 'off'", 4.8),
+        // The bad requests occupy all workers for 2 s, so 600 requests wait.
+        ("bad_requests = { count = 16, response.slow = '2s' }", "", 3.2),
+        // The capacity falls to 200 requests per second, so 300 requests wait.
+        ("for = '3s', concurrency = { servers = 4, limit = 1 }", "", 3.6),
+        // The same, but they all wait at one server, which can spare only 125 requests per second afterward.
+        ("for = '3s', drain.servers = 3", "", 5.4),
+        ("restart = { servers = 3, batch = 3, down = '3s' }", "", 5.4),
+        // 1,200 requests per second arrive, so 1,200 wait. The servers can keep up with 450 per second.
+        ("for = '3s', spike.factor = 4", "", 5.4),
+        ("for = '3s', spike.factor = 1.5", "", 0.0),
+        // 2,300 requests arrive in 1 s, so 1,500 wait.
+        ("reconnect = { clients = 2000, within = '1s' }", "", 4.0),
+        // 160 entries are missing, and 300 requests per second refill them. After 2.5 s, 1% of the requests miss.
+        ("flush_cache.servers = 4", cache, 2.5),
+        // These last until the end of the run.
+        ("remove.servers = 3", "", 15.0),
+        ("add = { speed = 0.25, concurrency = 64 }", "", 15.0),
+        // The failover takes 1 s.
+        ("node_crash = {}", two_nodes, 1.0),
+        // These harm no request.
+        ("node_leave = {}", two_nodes, 0.0),
+        ("node_join = {}", two_nodes, 0.0),
+        ("registry_crash = {}", "design = 'registry'", 0.0),
+        ("lie = {}", "", 0.0),
+        ("inconsistent = {}", "", 0.0),
+    ];
+
+    let mut kinds = BTreeSet::new();
+    let mut problems = Vec::new();
+    for (fault, changes, expected_s) in rows {
+        let point = simulate_fault(&format!("at = '5s', {fault}"), changes);
+        kinds.insert(point.scenario.faults[0].kind.name());
+
+        let actual_s = downtime_s(&point);
+        if (actual_s - expected_s).abs() > 0.1 * expected_s {
+            problems.push(format!("{fault}: {actual_s} s"));
+        }
+    }
+    assert_eq!(problems, [""; 0]);
+    assert_eq!(kinds, FaultKind::WORDS.iter().copied().collect());
+}
+
+/// For 3 s, each request takes 61 ms.
+#[test]
+fn a_stated_percentile_or_off_replaces_the_default_limit_and_its_baseline() {
+    let fault =
+        "at = '5s', for = '3s', network = { servers = 4, traffic = 'requests', delay = '20ms' }";
+    for (slo, expected_s, has_baseline) in [
+        ("slo.errors = '<= 5'", 3.0, true),
+        ("slo.p50 = 'off'", 3.0, true),
+        ("slo.p99 = 'off'", 0.0, false),
+        ("slo.p99 = '<= 80ms'", 0.0, false),
+        ("slo.p50 = '<= 50ms'", 3.0, false),
+    ] {
+        let point = simulate_fault(fault, slo);
+        let incident = point.incident().expect("an incident");
+        assert!((downtime_s(&point) - expected_s).abs() < 0.1, "{slo}");
+        assert_eq!(incident.baseline.is_some(), has_baseline, "{slo}");
+    }
+}
+
+#[test]
+fn a_permanent_fault_at_0_s_is_compared_with_a_run_without_it() {
+    let point = simulate_fault("at = '0s', slow = { servers = 4, factor = 2.5 }", "");
+    assert!(downtime_s(&point) > 19.9);
+}
+
+/// Without a queue, servers at 90% load reject over 10% of the requests.
+#[test]
+fn the_errors_of_the_baseline_are_no_downtime_but_still_miss_the_slo() {
+    let changes = "servers.0.backlog = 0; workload.arrivals.poisson.rate = '720/s'; \
+        policy = 'random'; slo.downtime = '<= 1s'";
+    let point = simulate_fault("at = '5s', slow.factor = 1", changes);
+
+    let downtime = point.downtime().expect("an incident");
+    assert_eq!((downtime.max_s, downtime.recovered_runs), (0.0, 0));
+    assert_eq!(point.judge().verdict, Some(SloVerdict::Missed));
+    assert!(point.misses_slo_without_incident());
+}
+
+/// Each server pauses for 1 s about every 200 s, which is too rare to affect the p99 of the whole run.
+#[test]
+fn the_slow_periods_of_the_baseline_are_no_downtime() {
+    let changes = "duration = '200s'; heartbeat = 'off'; \
+        servers.0.pauses = { rate = '0.005/s', length.constant.mean = '1s' }";
+    let point = simulate_fault("at = '5s', for = '3s', pause.servers = 4", changes);
+
+    let later_p99_ns = &point.incident().expect("an incident").timeline.p99_ns[10..];
+    assert!(later_p99_ns.iter().any(|ns| *ns > 900 * MILLISECOND));
+    assert!((downtime_s(&point) - 4.8).abs() < 0.4);
+}
+
+/// At 20,000 requests per second, a short baseline ends 3 s after the warm-up of 3 s.
+#[test]
+fn a_baseline_is_short_unless_it_has_errors_or_no_steady_state() {
+    let fleet = "duration = '12s'; workload.arrivals.poisson.rate = '20000/s'; policy = 'random'; \
+        servers.0 = { count = 4, concurrency = 8, service_time.constant.mean = '1ms' }";
+    for (change, expected_s) in [
+        ("seed = 1", 6.0),
+        ("servers.0.backlog = 0", 12.0),
+        ("servers.0.concurrency = 4; servers.0.backlog = 'off'", 12.0),
+    ] {
+        let point = simulate_fault("at = '4s', slow.factor = 1", &format!("{fleet}; {change}"));
+        let incident = point.incident().expect("an incident");
+        let baseline = incident.baseline.as_ref().expect("a baseline");
+        let duration_s = 3.0 + baseline.measured.count as f64 / 20_000.0;
+        assert!(
+            (duration_s - expected_s).abs() < 0.1,
+            "{change}: {duration_s}"
+        );
+
+        let limit_ns = incident.limits.last().and_then(|it| it.p99_limit_ns());
+        let limit_ms = limit_ns.expect("a limit") as f64 / MILLISECOND as f64;
+        let factor = limit_ms / point.observed(MetricId::LatencyMsP99);
+        assert!((factor - 2.0).abs() < 0.1, "{change}: {factor}");
+        assert_eq!(incident.downtime_ns(), 0, "{change}");
+    }
+}
