@@ -68,7 +68,7 @@ fn every_kind_of_fault_has_the_downtime_that_arithmetic_gives() {
         ("add = { speed = 0.25, concurrency = 64 }", "", 15.0),
         // The failover takes 1 s.
         ("node_crash = {}", two_nodes, 1.0),
-        // These harm no request.
+        // These affect no request.
         ("node_leave = {}", two_nodes, 0.0),
         ("node_join = {}", two_nodes, 0.0),
         ("registry_crash = {}", "design = 'registry'", 0.0),
