@@ -116,6 +116,25 @@ fn a_permanent_fault_at_0_s_is_compared_with_a_run_without_it() {
     assert!(downtime_s(&point) > 19.9);
 }
 
+/// The baseline keeps the first fault, and so is down until the end.
+#[test]
+fn an_outage_from_0_s_counts_although_a_later_fault_ends_it() {
+    for (outage, repair) in [
+        ("crash.servers = 4", "add.count = 4"),
+        (
+            "fail_fast.servers = 4",
+            "remove.servers = 4 }, { at = '10s', add.count = 4",
+        ),
+    ] {
+        let faults = format!("at = '0s', {outage} }}, {{ at = '10s', {repair}");
+        let downtime_s = downtime_s(&simulate_fault(&faults, ""));
+        assert!(
+            (9.9..11.0).contains(&downtime_s),
+            "{outage}: {downtime_s} s"
+        );
+    }
+}
+
 /// Without a queue, servers at 90% load reject over 10% of the requests.
 #[test]
 fn the_errors_of_the_baseline_are_no_downtime_but_still_miss_the_slo() {
