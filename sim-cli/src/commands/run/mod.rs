@@ -49,6 +49,12 @@ impl RunArgs {
                 UserError::new(format!("`lbsim run` simulates one scenario, and {problem}"));
             Err(error.with_help(help).into())
         };
+        if self.shared.details && self.shared.out.is_none() {
+            let error =
+                UserError::new("--details writes files, but `lbsim run` has no directory for them");
+            return Err(error.with_help("add --out DIR").into());
+        }
+
         let mut paths = self.shared.files.iter();
         if paths.any(|path| is_results_directory(path) && results_dir::has_manifest(path)) {
             return reject("this is a directory of results", "`lbsim sweep` shows them");
