@@ -173,13 +173,18 @@ fn a_node_believes_in_a_crash_exactly_when_gossip_has_told_it() {
     }
 }
 
-/// Each server reports to its monitor every 200 ms.
+/// Each server reports to its monitors every 200 ms. A monitor uses the reports only if it hears from
+/// all servers.
 #[test]
-fn a_monitor_shows_the_age_of_the_reports_that_it_gets() {
-    let frames = run_with(&MONITORS[1..], recording()).frames;
-    let nodes = frames[20..].iter().flat_map(|frame| &frame.cluster.nodes);
-    let oldest_ns = nodes.filter_map(|node| node.view_age_ns).max();
-    let oldest_ms = oldest_ns.expect("a monitor has reports") / MILLISECOND;
+fn a_monitor_shows_the_age_of_the_reports_that_it_uses() {
+    let find_oldest_ns = |monitors| {
+        let changes = [("heartbeat.fanout.monitors", monitors), MONITORS[2]];
+        let frames = run_with(&changes, recording()).frames;
+        let nodes = frames[20..].iter().flat_map(|frame| &frame.cluster.nodes);
+        nodes.filter_map(|node| node.view_age_ns).max()
+    };
+    assert_eq!(find_oldest_ns("1"), None);
+    let oldest_ms = find_oldest_ns("4").expect("a monitor has reports") / MILLISECOND;
     assert!((100..=201).contains(&oldest_ms), "{oldest_ms}");
 }
 
