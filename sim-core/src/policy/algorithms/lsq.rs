@@ -154,8 +154,7 @@ mod tests {
         policy.choose(&candidates(&view, 1, None), stream);
         for (server, load) in (0..).zip(loads) {
             for _ in 0..in_flight[server as usize] {
-                view.edit(&mut policy)
-                    .begin_retry_reservation(ServerId(server));
+                view.edit(&mut policy).add_in_flight(ServerId(server), 1);
             }
             let signal = SignalMessage {
                 server,
