@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use crate::policy::hashing::Hasher;
 use crate::policy::prelude::*;
+use crate::policy::registry::PolicyConfig;
 
 /// The number of positions per unit of weight. It lets fractional weights get their exact share.
 const POSITIONS_PER_WEIGHT: f64 = 1024.0;
@@ -41,6 +42,15 @@ impl Parameters for ModuloHashConfig {
             weights: Arc::clone(&context.weights),
             hasher: context.hasher,
         })
+    }
+}
+
+impl PolicyConfig {
+    /// Returns whether the policy is HAProxy's map-based hash, with which even `option redispatch`
+    /// selects the same server again until that server is marked as down.
+    #[doc(hidden)]
+    pub fn is_map_based_hash(&self) -> bool {
+        matches!(self.underlying(), Self::ModuloHash(_))
     }
 }
 
