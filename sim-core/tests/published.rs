@@ -100,10 +100,10 @@ impl Node {
         for (server, &count) in (0..).map(ServerId).zip(in_flight) {
             let before = view.states()[server].local_in_flight;
             for _ in before..count {
-                view.add_in_flight(server, 1);
+                view.begin_retry_reservation(server);
             }
             for _ in count..before {
-                view.add_in_flight(server, -1);
+                view.end_retry_reservation(server);
             }
         }
     }

@@ -27,8 +27,8 @@ impl Policy for LeastLoaded {
             ..
         } = self.config;
         self.ranking
-            .choose(candidates, capacity_gate, stream, |_, state| {
-                (signal.load(candidates, state).into(), 0)
+            .choose(candidates, capacity_gate, stream, |server, state| {
+                (signal.load(candidates, server, state).into(), 0)
             })
     }
 

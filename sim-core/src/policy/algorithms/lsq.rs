@@ -154,7 +154,8 @@ mod tests {
         policy.choose(&candidates(&view, 1, None), stream);
         for (server, load) in (0..).zip(loads) {
             for _ in 0..in_flight[server as usize] {
-                view.edit(&mut policy).add_in_flight(ServerId(server), 1);
+                view.edit(&mut policy)
+                    .begin_retry_reservation(ServerId(server));
             }
             let signal = SignalMessage {
                 server,

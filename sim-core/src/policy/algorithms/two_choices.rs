@@ -95,9 +95,9 @@ impl From<Replacement> for Option<bool> {
 impl LoadMetric {
     /// Returns a server's load by this measure. The view already distinguishes `Combined` from
     /// `Reported`.
-    pub(crate) fn load(self, candidates: &Candidates<'_>, state: &ServerState) -> u32 {
+    pub(crate) fn load(self, candidates: &Candidates<'_>, server: u32, state: &ServerState) -> u32 {
         if self == Self::Own {
-            state.local_in_flight
+            state.local_in_flight - candidates.pending_attempts(server)
         } else {
             candidates.load_from_state(state)
         }
@@ -178,7 +178,7 @@ impl TwoChoices {
                 self.drawn.push(ServerId(server));
             }
 
-            let load = signal.load(candidates, candidates.state(server));
+            let load = signal.load(candidates, server, candidates.state(server));
             let tie_breaker = (ties == DrawTies::Random).then_some(&mut *stream);
             best.offer(load, server, tie_breaker);
         }
@@ -264,8 +264,8 @@ impl Policy for TwoChoices {
             };
 
             if are_eligible {
-                let load_a = self.config.signal.load(candidates, state_a);
-                let load_b = self.config.signal.load(candidates, state_b);
+                let load_a = self.config.signal.load(candidates, a, state_a);
+                let load_b = self.config.signal.load(candidates, b, state_b);
                 if load_a == load_b && self.config.ties == DrawTies::Random {
                     return Some(ServerId(if uniform_below(stream, 2) == 0 { b } else { a }));
                 }

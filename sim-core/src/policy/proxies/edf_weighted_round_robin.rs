@@ -166,7 +166,8 @@ impl Policy for Schedule {
                 return weight;
             }
             let in_flight = candidates.state(server(position)).local_in_flight;
-            weight / libm::pow(f64::from(in_flight) + 1.0, *bias)
+            let active = in_flight - candidates.pending_attempts(server(position));
+            weight / libm::pow(f64::from(active) + 1.0, *bias)
         };
         let is_eligible = |position| candidates.is_eligible(server(position), config.capacity_gate);
 

@@ -136,13 +136,25 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
         self.view.update_fleet(servers, is_listed);
     }
 
-    /// Adds `count`, which can be negative, to the requests in flight at `server`, although no attempt
-    /// begins or ends. For example, a request counts while it waits for a retry on the same server.
+    /// Counts a request as in flight while it waits for a retry on the same server.
     #[doc(hidden)]
-    pub fn add_in_flight(&mut self, server: ServerId, count: i32) {
+    pub fn begin_retry_reservation(&mut self, server: ServerId) {
+        self.change(server, |view| view.states[server].local_in_flight += 1);
+    }
+
+    /// Ends what [`Self::begin_retry_reservation`] has begun.
+    #[doc(hidden)]
+    pub fn end_retry_reservation(&mut self, server: ServerId) {
+        self.change(server, |view| view.states[server].local_in_flight -= 1);
+    }
+
+    /// Adds `count`, which can be negative, to the attempts at `server` that have had to wait in a pool
+    /// for their connection.
+    #[cold]
+    pub(crate) fn add_pending(&mut self, server: ServerId, count: i32) {
         self.change(server, |view| {
-            let in_flight = &mut view.states[server].local_in_flight;
-            *in_flight = in_flight.strict_add_signed(count);
+            let pending = view.pending.entry(server).or_default();
+            *pending = pending.strict_add_signed(count);
         });
     }
 }
