@@ -85,23 +85,13 @@ def check_tutorial():
 
 
 def check_readme():
-    # These modules need the packages that the README has just installed.
+    # The README's command has only just installed this module.
     import lbsim
-    from dask_cluster import start_cluster
 
-    [plot, sweep] = find_blocks(README, "python")
-
-    options = [f"--{name}={value}" for name, value in SHORT.items()]
-    run(find_command(README, "lbsim .* --out") + options)
-    exec(plot, {})
-    assert any("lowest_latency" in label for label in read_labels(Path("out/herding/p99.svg"))), "the plot is empty"
-
-    variables = {}
-    with start_cluster() as cluster, mock.patch("lbsim.sweep", functools.partial(lbsim.sweep, **SHORT)):
-        exec(sweep.replace("tcp://scheduler:8786", cluster.scheduler_address), variables)
-        variables["client"].close()
-    # The sweep has two fleet sizes, three numbers of load balancers, and four policies.
-    assert variables["points"].height == 2 * 3 * 4, variables["points"]
+    [plot] = find_blocks(README, "python")
+    with mock.patch("lbsim.sweep", functools.partial(lbsim.sweep, **SHORT)):
+        exec(plot, {})
+    assert any("lowest_latency" in label for label in read_labels(Path("p99.svg"))), "the plot is empty"
 
 
 def main():

@@ -9,6 +9,7 @@ use serde_json::json;
 use super::layout::open_report;
 use super::{open_paused, wait_for_sentence};
 use crate::support::chromium::{Browser, DRAWN};
+use crate::support::documented_commands::prompted_arguments;
 
 /// A moment at which gossip has told only some of the load balancers of the crash.
 const MOMENT_S: f64 = 2.5;
@@ -46,7 +47,7 @@ fn the_quick_start_writes_a_report() {
     let readme = include_str!("../../../../README.md");
     let (above_picture, _) = readme.split_once("report.png").expect("the picture");
     let mut lines = above_picture.lines().rev();
-    let arguments = lines.find_map(|line| line.strip_prefix("$ lbsim "));
+    let arguments = lines.find_map(prompted_arguments);
 
     let folder = tempfile::tempdir().expect("a folder");
     let mut page = open_report(folder.path(), arguments.expect("the quick start"));

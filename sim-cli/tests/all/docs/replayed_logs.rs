@@ -138,7 +138,7 @@ fn faster_replays_are_as_accurate_as_documented() {
         largest_shortfall = largest_shortfall.max(shortfall);
     }
 
-    let pages = [RECORD, SUMMARY, "README.md"];
+    let pages = [RECORD, SUMMARY];
     let percent = 100.0 * TOLERANCE;
     let claim = format!(
         "within {percent:.0}% for {agreeing} of {} fleets",

@@ -49,6 +49,11 @@ fn lbsim_arguments(line: &str) -> Option<&str> {
     arguments.or(command.strip_prefix("cargo run --release -- "))
 }
 
+/// Returns the arguments of a line of a page, if that line runs `lbsim` after the prompt `$`.
+pub fn prompted_arguments(line: &str) -> Option<&str> {
+    lbsim_arguments(line.strip_prefix("$ ")?)
+}
+
 /// Returns the steps in a page's code blocks and table cells, in order.
 fn steps(page: &str) -> Vec<Step<'_>> {
     // Prose and code blocks alternate.
