@@ -42,6 +42,7 @@ INPUTS = [
     "data/oracles/stale_*.csv",
     "data/results/*/*.csv",
     "data/fleets/*.csv",
+    "data/scalability/criterion.csv",
     "data/scalability/scale.csv",
     "data/scalability/machine.json",
 ]

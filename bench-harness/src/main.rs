@@ -1,6 +1,7 @@
 //! The `bench-harness` binary: measures the speed and accuracy of the engine.
 
 mod cpu_time;
+mod criterion;
 mod grid;
 mod instructions;
 mod measure;
@@ -20,6 +21,8 @@ enum Command {
     Scale(scale::ScaleArgs),
     /// Run each cell of a grid once and print the raw measurements, for profiling and quick checks
     Speed(speed::SpeedArgs),
+    /// Collect the results of `cargo bench` in one CSV file
+    Criterion(criterion::CriterionArgs),
     /// Compare instructions per request with the recorded ones; exit 1 if they rose, 77 if skipped
     Instructions(instructions::InstructionsArgs),
     /// Check the simulator against queueing theory and published results; exit 1 if it disagrees. This takes about 20 CPU-minutes
@@ -36,6 +39,7 @@ fn main() -> ExitCode {
     let result: Result<ExitCode, Failure> = match Command::parse() {
         Command::Scale(args) => scale::run(&args),
         Command::Speed(args) => speed::run(&args).map(|()| ExitCode::SUCCESS),
+        Command::Criterion(args) => criterion::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Instructions(args) => instructions::run(&args),
         Command::Selftest(args) => selftest::run(&args),
     };

@@ -5,6 +5,7 @@ mod applications;
 mod calibration;
 mod cell_files;
 mod chitchat;
+mod criterion;
 mod error_handling;
 mod instructions;
 mod mechanisms;
