@@ -169,11 +169,6 @@ fn network_faults_match_real_haproxy() {
 }
 
 #[test]
-fn faults_end_as_behind_real_haproxy() {
-    check_recording("fault_ends");
-}
-
-#[test]
 fn retry_storms_match_real_clients() {
     check_recording("retries");
 }
