@@ -22,6 +22,9 @@ MIN_REAL_RUNS = 2
 
 
 def record(arguments):
+    if arguments.jobs < 1:
+        sys.exit("error: --jobs must be at least 1")
+
     path = arguments.file
     scenarios = read_scenarios(path) if path.exists() else {}
     for seed in arguments.seeds:

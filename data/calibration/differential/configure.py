@@ -17,6 +17,7 @@ NGINX_BALANCE = {
     "hash": ["hash $request_uri consistent"],
 }
 ENVOY_BALANCE = {"round_robin": "ROUND_ROBIN", "least": "LEAST_REQUEST", "random": "RANDOM", "hash": "RING_HASH"}
+NO_LIMIT = 1_000_000
 
 
 def fill(template: str, value) -> list[str]:
@@ -121,10 +122,11 @@ def build_envoy_cluster(proxy: Envoy, fleet: Fleet) -> dict:
         levels.setdefault(int(host.is_backup), []).append(endpoint)
     endpoints = [{"priority": priority, "lb_endpoints": level} for priority, level in levels.items()]
 
+    limits = build_message(max_requests=proxy.max_requests, max_connections=proxy.max_connections)
+    if proxy.unlimited:
+        limits = dict.fromkeys(["max_requests", "max_connections", "max_pending_requests", "max_retries"], NO_LIMIT)
+
     policy = ENVOY_BALANCE[proxy.balance]
-    limits = build_message(
-        max_requests=proxy.max_requests, max_connections=proxy.max_connections, max_retries=proxy.max_retries
-    )
     cluster = build_message(
         name="web",
         type="STATIC",

@@ -9,6 +9,7 @@ import random
 import resource
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -18,7 +19,7 @@ from typing import NamedTuple
 import rig
 
 from .configure import configure_proxy
-from .peers import HANG_SIGNAL, VANISH_SIGNAL, Measurement, Server, Traffic
+from .peers import HANG_SIGNAL, POWER_OFF_SIGNAL, Measurement, Server, Traffic
 from .scenario import DRAIN_S, Fault, Run, Scenario
 
 # With more lag, a run measures the machine. The limits are half of the shortest mean service time, and the
@@ -28,7 +29,7 @@ SERVER_STARTUP_S, PROXY_STARTUP_S, NFT_STARTUP_S = 0.5, 4, 0.02
 # The traffic starts at a random phase of the proxy's timers, whose intervals are at most this long.
 LONGEST_INTERVAL_S = 10
 MAX_OPEN_FILES = 16000
-STOP_SIGNALS = {"kill": signal.SIGKILL, "terminate": signal.SIGTERM, "hang": HANG_SIGNAL, "dead_host": VANISH_SIGNAL}
+STOP_SIGNALS = {"kill": signal.SIGKILL, "terminate": signal.SIGTERM, "hang": HANG_SIGNAL, "dead_host": POWER_OFF_SIGNAL}
 
 
 class Event(NamedTuple):
@@ -44,7 +45,6 @@ def is_lagging(send_lags_s: list[float], proxy_lag_s: float, fault_lag_s: float)
 
 def run_peer(main):
     gc.disable()  # A collection would delay the timers.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The experiment ends its processes itself.
     asyncio.run(main())
 
 
@@ -142,7 +142,7 @@ class Experiment:
         proxy = self.start_proxy()
         with contextlib.suppress(subprocess.TimeoutExpired):
             proxy.wait(PROXY_STARTUP_S / 2)
-            raise RuntimeError(f"{self.scenario.program} did not start. Check the configuration that `show` prints")
+            sys.exit(f"error: {self.scenario.program} did not start. Check the configuration that `show` prints")
 
         receiver, sender = multiprocessing.Pipe(duplex=False)
         self.fork(partial(Traffic(self.scenario, self.start).measure, sender.send))

@@ -22,8 +22,8 @@ import rig
 from .agreement import find_end_of_outage
 from .scenario import DRAIN_S, PROXY_IP, PROXY_PORT, SERVER_PORT, URLS, WARMUP_S, Fault, Run, Scenario
 
-HANG_SIGNAL, VANISH_SIGNAL = signal.SIGUSR1, signal.SIGUSR2
-# The limit of a server's queue, which is lbsim's default for a proxy.
+HANG_SIGNAL, POWER_OFF_SIGNAL = signal.SIGUSR1, signal.SIGUSR2
+# The limit of a server's queue, and its listen backlog.
 BACKLOG = 511
 NORMAL_P99 = statistics.NormalDist().inv_cdf(0.99)
 PROBE_INTERVAL_S = 0.5
@@ -128,7 +128,7 @@ class Server:
     def hang(self):
         self.is_hung = True
 
-    def vanish(self):
+    def power_off(self):
         """Exits like a dead host, without leaving sockets that would repeat their FIN when the network returns."""
         for connection in self.connections:
             endpoint = connection.transport.get_extra_info("socket")
@@ -140,7 +140,7 @@ class Server:
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGTERM, self.stopping.set)
         loop.add_signal_handler(HANG_SIGNAL, self.hang)
-        loop.add_signal_handler(VANISH_SIGNAL, self.vanish)
+        loop.add_signal_handler(POWER_OFF_SIGNAL, self.power_off)
         listener = await loop.create_server(lambda: ServerConnection(self), self.ip, SERVER_PORT, backlog=BACKLOG)
         self.workers = [asyncio.create_task(self.work()) for _ in range(self.fleet.workers)]
         await self.stopping.wait()

@@ -130,7 +130,8 @@ class Envoy:
     route_timeout_s: float | None = None
     max_requests: int | None = None
     max_connections: int | None = None
-    max_retries: int | None = None
+    # Lifts all circuit breakers, as Istio does.
+    unlimited: bool = False
     panic_percent: int | None = None
     slow_start_s: float | None = None
     check: HealthCheck | None = None

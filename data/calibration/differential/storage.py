@@ -10,7 +10,9 @@ from pathlib import Path
 
 from .scenario import Scenario
 
-HEADER = "# Scenarios and their real runs. scenario.py describes the keys. `record` rewrites this file without comments.\n"
+HEADER = (
+    "# Scenarios and their real runs. scenario.py describes the keys. `record` rewrites this file without comments.\n"
+)
 
 
 def parse_value(kind, value, key: str):

@@ -6,7 +6,7 @@ for each directive. It must know nothing else about lbsim, so that a mistake in 
 
 import dataclasses
 
-from .configure import fill, format_milliseconds
+from .configure import NO_LIMIT, fill, format_milliseconds
 from .scenario import DRAIN_S, URLS, WARMUP_S, Clients, Envoy, Fault, Fleet, Haproxy, HealthCheck, Nginx, Scenario
 
 POLICIES = {
@@ -69,7 +69,7 @@ def translate_haproxy(proxy: Haproxy) -> Translation:
         timeout_s = proxy.timeout_queue_s or proxy.timeout_connect_s
         parameters.append("capacity_gate=true")
         keys.append(f"servers.N.limit={proxy.maxconn}")
-        keys.append(f"on_no_server.queue={{timeout='{timeout_s}s',limit=1000000,only_full=true}}")
+        keys.append(f"on_no_server.queue={{timeout='{timeout_s}s',limit={NO_LIMIT},only_full=true}}")
         keys += fill("on_no_server.queue.per_server=true", proxy.balance == "hash")
 
     if proxy.check:
@@ -118,7 +118,8 @@ def translate_envoy(proxy: Envoy, fleet: Fleet) -> Translation:
         keys += fill("workload.retries.avoid=tried", retries.previous_hosts)
 
     keys += fill("max_requests={}", proxy.max_requests)
-    keys += fill("workload.retries.concurrency.min={}", proxy.max_retries)
+    if proxy.unlimited:
+        keys += [f"max_requests={NO_LIMIT}", f"workload.retries.concurrency.min={NO_LIMIT}"]
     if proxy.max_connections:
         keys.append(f"servers.N.limit={max(1, proxy.max_connections // len(fleet.list_hosts()))}")
         keys.append("on_no_server.queue.per_server=true")
