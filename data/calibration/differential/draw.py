@@ -1,4 +1,4 @@
-"""Draws an ordinary scenario. The probabilities are our guess of what people configure, and of what fails."""
+"""Draws an ordinary scenario. The probabilities are our assumption of what people configure, and of what fails."""
 
 import random
 
@@ -198,7 +198,7 @@ def draw_faults(dice: Dice, fleet: Fleet, clients: Clients) -> list[Fault]:
 
 
 def draw_scenario(seed: int) -> Scenario:
-    """Consecutive seeds take turns among the three proxies."""
+    """Consecutive seeds cycle through the three proxies."""
     dice = Dice(f"scenario {seed}")
     fleet, rate = draw_fleet_and_rate(dice)
     clients = draw_clients(dice, fleet, rate)

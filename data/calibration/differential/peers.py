@@ -185,7 +185,7 @@ class Measurement:
     run: Run
     # How late each request was sent.
     send_lags_s: list[float]
-    # The longest time that the proxy took to answer a probe.
+    # The longest time that the proxy took to respond to a probe.
     proxy_lag_s: float
 
 
