@@ -152,5 +152,5 @@ fn error_rates_match_real_proxies() {
         "agrees in {} of {} runs",
         counts.agreeing_with_errors, counts.with_errors
     );
-    assert_quoted(&claim, &["README.md", SUMMARY]);
+    assert_quoted(&claim, &[SUMMARY]);
 }

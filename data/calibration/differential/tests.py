@@ -56,6 +56,17 @@ class Agreement(unittest.TestCase):
             self.assertEqual(len(compare([real], [GOOD], **marked).find_wrong_marks()), problems)
 
 
+class Documentation(unittest.TestCase):
+    def test_the_pages_quote_how_many_stored_scenarios_agree(self):
+        directory = Path(__file__).resolve().parent
+        for file, claim in [("fresh.toml", "in {} of {} "), ("studied.toml", "in {} of another {} ")]:
+            scenarios = read_scenarios(directory / file).values()
+            agreeing = sum(not scenario.otherwise for scenario in scenarios)
+            for page in ["README.md", "docs/explanation/accuracy.md"]:
+                words = (directory.parents[2] / page).read_text(encoding="utf-8").split()
+                self.assertIn(claim.format(agreeing, len(scenarios)), " ".join(words), page)
+
+
 class Recording(unittest.TestCase):
     def test_each_kind_of_lag_discards_a_run(self):
         self.assertFalse(is_lagging([0.025] * 200 + [0.25], 0.25, 0.25))
