@@ -392,7 +392,7 @@ fn nginx_least_time_uses_rounded_times_and_load() {
     // become 50 ms, which beats the 70 ms of the server that was checked meanwhile.
     let mut node = choices_after(70 * MILLISECOND, 400 * MILLISECOND);
     for _ in 0..3 {
-        node.at_ns += 10_500 * MILLISECOND;
+        node.at_ns += 11 * SECOND;
         assert_eq!(node.choose(), 0);
     }
     node.at_ns = 54 * SECOND;
