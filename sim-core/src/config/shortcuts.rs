@@ -2,7 +2,7 @@
 //!
 //! A shortcut saves time or memory, and gives the same results as the general code. Most shortcuts support
 //! only some features, so **a new feature that a shortcut would ignore must be listed here.** ARCHITECTURE.md
-//! has a table of the shortcuts and their gains.
+//! has a table of the shortcuts.
 
 use super::fault_schedule::FaultSchedule;
 use super::{AttemptConfig, Fanout, FaultKind, Scenario, ServerBehavior};
