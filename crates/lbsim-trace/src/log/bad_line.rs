@@ -13,6 +13,9 @@ pub enum ParseError {
     /// A time in this field has a comma between two digits, so the file is refused. If the comma
     /// separates thousands, skipping such lines would drop exactly the slowest requests.
     AmbiguousComma(String),
+    /// The JSON follows another prefix than that of the first request, so the file is refused. The two lines
+    /// may come from different programs, and either could be the access log.
+    OtherPrefix,
 }
 
 impl From<BadLine> for ParseError {

@@ -108,6 +108,7 @@ fn describe(log: &LogFormat, line: &str) -> String {
     match log.parse(line, 1) {
         Err(ParseError::Bad(reason)) => format!("error: {reason}"),
         Err(ParseError::AmbiguousComma(field)) => format!("comma in {field}"),
+        Err(ParseError::OtherPrefix) => "other prefix".to_owned(),
         Ok(None) => "no request".to_owned(),
         Ok(Some(entry)) => format!(
             "{} at_ms={} resolution_ns={} took_us={} at_server_us={} status={} server={} client={}",
