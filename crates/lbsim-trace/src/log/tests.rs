@@ -250,3 +250,17 @@ fn the_seconds_of_hey_are_not_an_assumption() {
         assert_eq!(log.is_time_unit_assumed, is_assumed, "{header}");
     }
 }
+
+#[test]
+fn unnamed_seconds_are_an_assumption_only_after_a_bare_date() {
+    for (time, stated_ns, took_ms, is_assumed) in [
+        ("2026-11-24T10:00:00Z", None, 27_000, true),
+        ("2026-11-24T10:00:00Z", Some(MILLISECOND), 27, false),
+        ("[24/Nov/2026:10:00:00 +0000]", None, 27_000, false),
+    ] {
+        let line = format!(r#"192.0.2.7 - - {time} "GET /a HTTP/1.1" 200 512 27.000"#);
+        let log = LogFormat::recognize(&line, &with_unit(stated_ns)).expect(time);
+        assert_eq!(parse(&log, &line).took_ns, Some(took_ms * MILLISECOND));
+        assert_eq!(log.layout().is_duration_unit_assumed, is_assumed, "{time}");
+    }
+}

@@ -13,7 +13,7 @@ use crate::times::{is_date, unix_time_unit};
 pub enum Unit {
     /// The values are numbers in a unit of this length.
     Of(Nanos),
-    /// The values are times with decimals, which count as seconds.
+    /// The values have decimals and count as seconds, although nothing else says so.
     AssumedSeconds,
     /// The values are dates, or end in a unit.
     InValues,
@@ -102,11 +102,11 @@ pub fn of_duration(
     let next_word = columns
         .get(number + 1)
         .and_then(|column| column.values.first());
-    // Web servers log decimal seconds, but an application's `58.3` is often in milliseconds.
-    let is_from_web_server = !syntax.has_bare_date() || is_nginx_duration(columns, number);
     match next_word.and_then(|word| unit(word)) {
         Some(ns) => Unit::Of(ns),
-        None if has_decimals && is_from_web_server => Unit::Of(SECOND),
+        // Web servers log decimal seconds, but an application's `58.300` is often in milliseconds.
+        None if has_decimals && !syntax.has_bare_date() => Unit::Of(SECOND),
+        None if is_nginx_duration(columns, number) => Unit::AssumedSeconds,
         None => Unit::Unknown,
     }
 }
