@@ -92,13 +92,15 @@ impl NodeStep<'_> {
     /// Rejects the newest of the requests that have arrived during a pause, as far as they exceed a limit.
     pub(super) fn enforce_limits_after_pause(&mut self, at_ns: Nanos) {
         let (params, node) = (self.params, self.id);
+        let Some(limit) = params.health.max_in_flight() else {
+            return;
+        };
+
         let was_paused = |ns| params.fault_schedule.node_resumes_ns(node, ns).is_some();
-        while params
-            .health
-            .max_in_flight()
-            .is_some_and(|limit| self.in_flight.open_requests() > limit)
-            && let Some(request) = self.in_flight.waiting.pop_newest_if(was_paused)
-        {
+        while self.in_flight.open_requests() > limit {
+            let Some(request) = self.in_flight.waiting.pop_newest_if(was_paused) else {
+                return;
+            };
             self.reject_over_limit(at_ns, &request);
         }
     }
