@@ -1,6 +1,7 @@
 """The rule that decides whether lbsim agrees with a real proxy. We fixed it before we saw any result."""
 
 import dataclasses
+import statistics
 
 import rig
 
@@ -17,6 +18,9 @@ SLO_ERROR_RATE, SLO_SLOWDOWN = 0.01, 3
 EXPONENTIAL_TAIL = 4.6
 # lbsim gives a verdict if at least this share of its runs do.
 VERDICT_SHARE = 0.8
+# A scenario is close if the simulated medians are within this factor of the range of the real runs. We added this
+# stricter measure later, because the rule of agreement gives credit for a wide simulated range.
+CLOSE_FACTOR = 1.25
 
 
 def find_end_of_outage(error_times_s: list[float], duration_s: float) -> float:
@@ -40,6 +44,12 @@ def run_agrees(real: Run, simulated: list[Run]) -> bool:
     return min(ends_s) - MARGIN_END_S <= real.end_s <= max(ends_s) + MARGIN_END_S
 
 
+def is_median_close(real: list[float], simulated: list[float], margin: float = 0) -> bool:
+    lowest = min(real) / CLOSE_FACTOR - margin
+    highest = max(real) * CLOSE_FACTOR + margin
+    return lowest <= statistics.median(simulated) <= highest
+
+
 @dataclasses.dataclass
 class Comparison:
     scenario: Scenario
@@ -53,6 +63,12 @@ class Comparison:
 
     def is_tied(self) -> bool:
         return 2 * self.count_agreeing_runs() == len(self.scenario.runs)
+
+    def is_close(self) -> bool:
+        real, simulated = self.scenario.runs, self.simulated
+        if not is_median_close([run.errors for run in real], [run.errors for run in simulated], MARGIN_ERRORS):
+            return False
+        return is_median_close([run.p99_ms for run in real], [run.p99_ms for run in simulated])
 
     def meets_slo(self, run: Run) -> bool:
         fleet = self.scenario.fleet

@@ -80,11 +80,14 @@ def print_comparison(name: str, comparison: Comparison):
 
 
 def print_report(path: Path, comparisons: dict[str, Comparison]):
-    """Prints the share that agrees, and then each scenario that differs."""
+    """Prints the shares that agree and that are close, and then each scenario that disagrees."""
     agreeing = sum(comparison.agrees() for comparison in comparisons.values())
+    close = sum(comparison.is_close() for comparison in comparisons.values())
     unsafe = sum(comparison.is_unsafe() for comparison in comparisons.values())
-    share = f"{agreeing} of {len(comparisons)} scenarios agree ({agreeing / len(comparisons):.0%})"
-    print(f"{path.name}: {share}. Unsafe verdicts: {unsafe}.")
+
+    total = len(comparisons)
+    shares = f"{agreeing} of {total} scenarios agree ({agreeing / total:.0%}), and {close} are close ({close / total:.0%})"
+    print(f"{path.name}: {shares}. Unsafe verdicts: {unsafe}.")
 
     for name, comparison in comparisons.items():
         if not comparison.agrees() or comparison.is_unsafe() or comparison.is_cautious():

@@ -44,6 +44,13 @@ class Agreement(unittest.TestCase):
         self.assertFalse(compare([GOOD, BAD], [GOOD]).agrees())
         self.assertTrue(compare([GOOD, BAD, GOOD], [GOOD]).agrees())
 
+    def test_a_scenario_is_close_if_both_medians_are_near_the_real_range(self):
+        real = [make_run(100, 500), make_run(200, 1000)]
+        for key, lowest, highest in [("errors", 78, 252), ("p99_ms", 400, 1250)]:
+            for median, is_close in [(lowest - 1, False), (lowest, True), (highest, True), (highest + 1, False)]:
+                simulated = [make_run(**{key: value}) for value in (0, median, 9999)]
+                self.assertEqual(compare(real, simulated).is_close(), is_close, (key, median))
+
     def test_a_verdict_is_unsafe_if_only_lbsim_meets_the_slo(self):
         self.assertTrue(compare([make_run(11, 600), make_run(10, 601)], [GOOD] * 16 + [BAD] * 4).is_unsafe())
         self.assertFalse(compare([BAD], [GOOD] * 15 + [BAD] * 5).is_unsafe())
