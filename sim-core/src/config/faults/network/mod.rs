@@ -43,7 +43,7 @@ settings! {
         /// the updates of a registry, and `gossip` includes membership. `control` is everything but `requests`.
         "traffic" => channel: Channel = Channel::All, OneOf;
         /// Probability that a message is affected. Below 1, TCP retransmits a lost request, response
-        /// or health check after 200 ms, 400 ms, 800 ms and so on.
+        /// or health check after 200 ms, 400 ms, 800 ms and so on, and the SYN of a new connection after 1 s.
         "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
         /// Extra one-way delay. The affected messages arrive this much later, and are not lost. For a path
         /// that is both slow and lossy, use two faults.
