@@ -1,9 +1,10 @@
-"""Figures and tables for the notebooks: one color per policy, plain axis titles, and labeled lines."""
+"""Figures and tables for the notebooks: one color per policy, plain axis titles, and labeled lines and bars."""
 
 import math
 import re
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 
 import altair as alt
@@ -24,9 +25,10 @@ TITLES = {
     "control_bytes_per_s": "control traffic (bytes/s)",
     "heartbeat_ms": "heartbeat interval (ms)",
     "herd_index": "requests to the most selected server",
+    "interval_ratio": "heartbeat interval / mean service time",
     "nodes": "load balancers",
-    "ns_per_request": "time per request (ns)",
     "time_s": "time (s)",
+    "us_per_request": "time per request (µs)",
     "view_age_ms_p50": "median view age (ms)",
     "view_error_mean": "view error (requests)",
 }
@@ -34,13 +36,23 @@ TITLES = {
 FRACTIONS = re.compile(r"herd_index|(success|error|duplicate|failed)_rate$|(_share|utilization|hit_ratio)$")
 # An axis is logarithmic if its largest value is more than this many times its smallest.
 LOG_SPAN = 5
-BOUND_LABEL = "lower bound"
+# The width and the height of a figure with one panel, and of one of several panels, in pixels.
+FIGURE_SIZE, PANEL_SIZE = (520, 260), (230, 170)
+# Two panels that are wider than this do not fit side by side, in pixels.
+MAX_PANEL_WIDTH = 300
+# The height of a bar or a box with its margin, in pixels.
+ROW_HEIGHT = 22
+# An x-axis with at most this many values has a tick at each.
+MAX_TICKS = 10
 # The width of a line, and that of the first of nested lines, in pixels.
 LINE_WIDTH, NESTED_WIDTH = 2, 4.2
 # A line with more samples than this has no dots.
 MAX_DOTS = 50
 # In a text, this sign follows a value whose runs are too short, as on lbsim's screen.
 SHORT_SIGN, SHORT_LABEL = "~", "runs too short"
+# This sign precedes a value that is censored.
+CENSORED_SIGN = ">"
+SIGNS = {CENSORED_SIGN: "the true value may be higher", SHORT_SIGN: SHORT_LABEL}
 # The marks of a point and their shapes.
 MARKS = {"over 1% errors": "M-1-1L1 1M1-1L-1 1", "still growing": "triangle-up", SHORT_LABEL: "circle"}
 # The size of the label of a line, and its distance from the line, in pixels.
@@ -122,8 +134,8 @@ class Axis:
             return self.low * (self.high / self.low) ** position
         return self.low + (self.high - self.low) * position
 
-    def encode(self, channel, field, **options):
-        """Returns the Altair encoding of `field` on this axis. `channel` is `alt.X` or `alt.Y`."""
+    def encode(self, channel, column, **options):
+        """Returns the Altair encoding of `column` on this axis. `channel` is `alt.X` or `alt.Y`."""
         ticks = self.ticks
         if ticks is None and self.is_log:
             span = self.high / self.low
@@ -132,7 +144,7 @@ class Axis:
         number_format = "~%" if self.is_fraction else "~s" if self.high > 1e5 else ",~f"
         placement = {"tickCount": 6} if ticks is None else {"values": ticks}
         return channel(
-            f"{field}:Q",
+            f"{column}:Q",
             title=self.title,
             scale=alt.Scale(type="log" if self.is_log else "linear", domain=[self.low, self.high], nice=False, zero=False),
             axis=alt.Axis(format=number_format, labelOverlap="greedy", labelFlush=False, **placement, **options),
@@ -220,12 +232,115 @@ def with_note(chart, *lines):
     return alt.vconcat(chart, title=note)
 
 
-def with_sign_explained(chart, points):
-    """Explains `SHORT_SIGN` below a chart if one of its `points` has it."""
-    return with_note(chart, f"{SHORT_SIGN} {SHORT_LABEL}") if points["too_short"].any() else chart
+def with_signs_explained(chart, texts):
+    """Explains below a chart each of the `SIGNS` that occurs in its `texts`."""
+    notes = [f"{sign} {meaning}" for sign, meaning in SIGNS.items() if any(sign in text for text in texts)]
+    return with_note(chart, *notes) if notes else chart
 
 
-def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, is_nested=False, title="", size=None):
+def select_rows(data, x, y, by, panel):
+    """Returns the rows that a `Plot` draws, with the columns `name`, `panel`, `marks`, `x`, `y`, `low` and `high`.
+
+    `x`, `y` and `by` are columns of `data`, and `panel` is an expression. Without a confidence interval, `low` and `high` equal `y`.
+    """
+    has_interval = f"{y}_ci_low" in data.columns
+    columns = {"x": x, "y": y, "low": f"{y}_ci_low" if has_interval else y, "high": f"{y}_ci_high" if has_interval else y}
+    numbers = {name: pl.col(column).cast(pl.Float64) for name, column in columns.items()}
+    return data.select(name=by, panel=panel, marks=find_marks(data, y), **numbers).drop_nulls(["x", "y"])
+
+
+@dataclass
+class Plot:
+    """What the panels of a figure share. Each `draw` method returns layers of one panel, whose rows are `part`.
+
+    `rows` has the result of `select_rows` for all panels. The other fields are described in `lines`.
+    """
+
+    x_axis: Axis
+    y_axis: Axis
+    width: int
+    height: int
+    rows: pl.DataFrame
+    references: dict = field(default_factory=dict)
+    is_nested: bool = False
+
+    @cached_property
+    def styles(self):
+        return line_styles([*self.rows["name"].unique(maintain_order=True), *self.references])
+
+    @cached_property
+    def colors(self):
+        return [color for color, _ in self.styles.values()]
+
+    @cached_property
+    def line_widths(self):
+        return [max(1, NESTED_WIDTH - index) if self.is_nested else LINE_WIDTH for index in range(len(self.styles))]
+
+    def encode_by_name(self, channel, values):
+        """Returns the encoding that gives each name in `styles` the corresponding one of `values`."""
+        return channel("name:N", scale=alt.Scale(type="ordinal", domain=list(self.styles), range=values), legend=None)
+
+    def start_layer(self, part):
+        """Returns a chart that has the position and the color of each row, but no mark yet."""
+        color = self.encode_by_name(alt.Color, self.colors)
+        return alt.Chart(part).encode(x=self.x_axis.encode(alt.X, "x"), y=self.y_axis.encode(alt.Y, "y"), color=color)
+
+    def draw_period(self, start, end):
+        period = alt.Chart(pl.DataFrame({"x": [start], "end": [end]}))
+        return period.mark_rect(color=GRAY, opacity=0.18).encode(x=self.x_axis.encode(alt.X, "x"), x2="end:Q")
+
+    def draw_references(self):
+        if not self.references:
+            return []
+        levels = pl.DataFrame({"name": list(self.references), "y": list(map(float, self.references.values()))})
+        return [self.start_layer(levels).mark_rule(strokeDash=[3, 3]).encode(x=alt.value(0), x2=alt.value(self.width))]
+
+    def draw_bands(self, part):
+        visible = part.with_columns(pl.col("low", "high").clip(self.y_axis.low, self.y_axis.high))
+        return self.start_layer(visible).mark_area(opacity=0.2).encode(y=self.y_axis.encode(alt.Y, "low"), y2="high:Q")
+
+    def draw_lines(self, part):
+        dashes = self.encode_by_name(alt.StrokeDash, [dash for _, dash in self.styles.values()])
+        widths = self.encode_by_name(alt.StrokeWidth, self.line_widths)
+        return self.start_layer(part).mark_line(clip=True).encode(strokeDash=dashes, strokeWidth=widths)
+
+    def draw_dots(self, part):
+        areas = self.encode_by_name(alt.Size, [2 * (2 + width) ** 2 for width in self.line_widths])
+        return self.start_layer(part).mark_circle(opacity=1, clip=True).encode(size=areas)
+
+    def draw_scatter(self, part):
+        """Draws a dot per row, and a legend of the names."""
+        color = self.encode_by_name(alt.Color, self.colors).legend(title=None)
+        shape = alt.Shape("name:N", scale=alt.Scale(domain=list(self.styles)), title=None)
+        return self.start_layer(part).mark_point(filled=True, size=60, opacity=0.85).encode(color=color, shape=shape)
+
+    def draw_marks(self, part):
+        """Draws the `MARKS` of the rows, and a legend of those that occur in any panel."""
+        marks = part.filter(pl.col("marks").list.len() > 0).explode("marks")
+        if marks.is_empty():
+            return []
+        shapes = {mark: shape for mark, shape in MARKS.items() if self.rows["marks"].list.contains(mark).any()}
+        scale = alt.Scale(domain=list(shapes), range=list(shapes.values()))
+        shape = alt.Shape("marks:N", title=None, scale=scale, legend=alt.Legend(orient="bottom"))
+        return [self.start_layer(marks).mark_point(size=170, opacity=1).encode(shape=shape)]
+
+    def to_pixels(self, x, y):
+        return self.x_axis.position_of(x) * self.width, self.y_axis.position_of(y) * self.height
+
+    def draw_labels(self, part):
+        """Writes the name of each line and each reference at its end."""
+        curves = {name: [self.to_pixels(self.rows["x"].max(), level)] for name, level in self.references.items()}
+        for name, x, y in part.sort("x", maintain_order=True).select("name", "x", "y").rows():
+            curves.setdefault(name, []).append(self.to_pixels(x, y))
+
+        labels = pl.DataFrame(
+            {"name": name, "x": self.x_axis.value_at(left / self.width), "y": self.y_axis.value_at(bottom / self.height)}
+            for name, (left, bottom) in place_labels(curves).items()
+        )
+        return self.start_layer(labels).mark_text(align="left", fontSize=12).encode(text="name:N")
+
+
+def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, shade=None, is_nested=False, title="", size=None):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
     If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them. Rows of `points.csv` get the `MARKS` that apply.
@@ -233,70 +348,127 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     panel:           A column of titles. Each gets a panel, and all panels have the same axes.
     x_axis, y_axis:  Fields of `Axis` that replace the automatic ones.
     references:      The heights of horizontal lines, by label.
-    bound:           A column of lower bounds. A dotted line shows the lowest at each x in each panel.
     shade:           The start and the end of a period on the x-axis. The lines then have no dots.
     is_nested:       Whether each line is thinner than the one before, so that lines that coincide stay visible.
     size:            The width and the height of a panel, in pixels. Wide panels are stacked.
     """
-    low, high = (f"{y}_ci_{end}" if f"{y}_ci_low" in data.columns else y for end in ("low", "high"))
-    numbers = {name: pl.col(column).cast(pl.Float64) for name, column in dict(x=x, y=y, low=low, high=high).items()}
-    numbers["bound"] = (pl.col(bound) if bound else pl.lit(None)).cast(pl.Float64)
-    rows = data.select(name=by, panel=pl.col(panel) if panel else pl.lit(title), marks=find_marks(data, y), **numbers).drop_nulls(["x", "y"])
+    rows = select_rows(data, x, y, by, pl.col(panel) if panel else pl.lit(title))
     if rows.is_empty():
-        return Markdown(f"These results have no {title_of(y)}.")
+        return Markdown(f"These results have no {title_of(y)} to plot.")
+
     x_values = sorted(rows["x"].unique())
-    is_grid = len(x_values) <= 10
-    x_axis = Axis.fit(x, x_values, margin=0.02, **{"ticks": x_values if is_grid else None} | x_axis)
-    y_axis = Axis.fit(y, [*rows["y"], *rows["bound"], *references.values()], **y_axis)
-    width, height = size or ((230, 170) if panel else (520, 280))
-    styles = line_styles([*rows["name"].unique(maintain_order=True), *references])
-    colors = {BOUND_LABEL: "#777"} | {name: color for name, (color, _) in styles.items()}
-    dashes = alt.Scale(domain=list(styles), range=[dash for _, dash in styles.values()])
-    color = alt.Color("name:N", scale=alt.Scale(domain=list(colors), range=list(colors.values())), legend=None)
-    shapes = {mark: shape for mark, shape in MARKS.items() if rows["marks"].list.contains(mark).any()}
-    widths = [max(1, NESTED_WIDTH - index) if is_nested else LINE_WIDTH for index in range(len(styles))]
-    widths, areas = (alt.Scale(type="ordinal", domain=list(styles), range=sizes) for sizes in (widths, [2 * (2 + width) ** 2 for width in widths]))
-    horizontal, vertical = x_axis.encode(alt.X, "x"), y_axis.encode(alt.Y, "y")
+    x_ticks = x_values if len(x_values) <= MAX_TICKS else None
+    width, height = size or (PANEL_SIZE if panel else FIGURE_SIZE)
+    plot = Plot(
+        x_axis=Axis.fit(x, x_values, margin=0.02, **{"ticks": x_ticks} | x_axis),
+        y_axis=Axis.fit(y, [*rows["y"], *references.values()], **y_axis),
+        width=width,
+        height=height,
+        rows=rows,
+        references=references,
+        is_nested=is_nested,
+    )
 
-    def draw_panel(part):
-        base = alt.Chart(part.with_columns(pl.col("low", "high").clip(y_axis.low, y_axis.high))).encode(x=horizontal, color=color)
-        layers = [
-            base.mark_area(opacity=0.2).encode(y=y_axis.encode(alt.Y, "low"), y2="high:Q"),
-            base.mark_line(clip=True).encode(
-                y=vertical,
-                strokeDash=alt.StrokeDash("name:N", scale=dashes, legend=None),
-                strokeWidth=alt.StrokeWidth("name:N", scale=widths, legend=None),
-            ),
-        ]
-        if shade:
-            period = alt.Chart(pl.DataFrame({"x": [shade[0]], "end": [shade[1]]}))
-            layers.insert(0, period.mark_rect(color=GRAY, opacity=0.18).encode(x=horizontal, x2="end:Q"))
-        elif len(x_values) <= MAX_DOTS:
-            layers.append(base.mark_circle(opacity=1, clip=True).encode(y=vertical, size=alt.Size("name:N", scale=areas, legend=None)))
-        marks = part.filter(pl.col("marks").list.len() > 0).explode("marks")
-        if len(marks):
-            shape = alt.Shape("marks:N", title=None, scale=alt.Scale(domain=list(shapes), range=list(shapes.values())), legend=alt.Legend(orient="bottom"))
-            layers.append(alt.Chart(marks).mark_point(size=170, opacity=1).encode(x=horizontal, y=vertical, color=color, shape=shape))
-        if references:
-            levels = pl.DataFrame({"name": list(references), "y": list(map(float, references.values()))})
-            layers.insert(0, alt.Chart(levels).mark_rule(strokeDash=[3, 3]).encode(y=vertical, color=color))
-        bounds = part.group_by("x").agg(y=pl.col("bound").min()).drop_nulls().sort("x").with_columns(name=pl.lit(BOUND_LABEL))
-        if len(bounds):
-            layers.insert(0, alt.Chart(bounds).mark_line(strokeWidth=1, strokeDash=[3, 3]).encode(x=horizontal, y=vertical, color=color))
+    panels = []
+    for part in rows.partition_by("panel", maintain_order=True):
+        layers = [plot.draw_period(*shade)] if shade else []
+        layers += [*plot.draw_references(), plot.draw_bands(part), plot.draw_lines(part)]
+        if not shade and len(x_values) <= MAX_DOTS:
+            layers.append(plot.draw_dots(part))
+        layers += plot.draw_marks(part)
         if by != panel:
-            in_pixels = lambda x, y: (x_axis.position_of(x) * width, y_axis.position_of(y) * height)
-            curves = {name: [in_pixels(x_values[-1], level)] for name, level in references.items()}
-            for name, *point in [*bounds["name", "x", "y"].rows(), *part.sort("x", maintain_order=True)["name", "x", "y"].rows()]:
-                curves.setdefault(name, []).append(in_pixels(*point))
-            labels = pl.DataFrame(
-                {"name": name, "x": x_axis.value_at(left / width), "y": y_axis.value_at(bottom / height)}
-                for name, (left, bottom) in place_labels(curves).items()
-            )
-            layers.append(alt.Chart(labels).mark_text(align="left", fontSize=12).encode(x=horizontal, y=vertical, text="name:N", color=color))
-        return alt.layer(*layers).properties(width=width, height=height, title=part["panel"][0])
+            layers.append(plot.draw_labels(part))
+        panels.append(alt.layer(*layers).properties(width=width, height=height, title=part["panel"][0]))
+    return alt.concat(*panels, columns=1 if width > MAX_PANEL_WIDTH else 2) if panel else panels[0]
 
-    panels = [draw_panel(part) for part in rows.partition_by("panel", maintain_order=True)]
-    return alt.concat(*panels, columns=1 if width > 300 else 2) if panel else panels[0]
+
+def scatter(data, x, y, by, *, panel):
+    """Plots the column `y` against the column `x`, with one dot per row, and a color and a shape per value of the column `by`.
+
+    Each value of the column `panel` gets a panel. Rows of `points.csv` get the `MARKS` that apply.
+    """
+    rows = select_rows(data, x, y, by, pl.col(panel))
+    if rows.is_empty():
+        return Markdown(f"These results have no {title_of(y)} to plot.")
+
+    plot = Plot(Axis.fit(x, rows["x"]), Axis.fit(y, rows["y"]), *PANEL_SIZE, rows)
+    panels = []
+    for part in rows.partition_by("panel", maintain_order=True):
+        layers = alt.layer(plot.draw_scatter(part), *plot.draw_marks(part)).resolve_scale(shape="independent")
+        panels.append(layers.properties(width=plot.width, height=plot.height, title=part["panel"][0]))
+    return alt.concat(*panels)
+
+
+def format_value(point, column, template):
+    """Formats a value of a row of `points.csv`, with the `SIGNS` that apply.
+
+    A positive value that `template` would round to zero reads like "< 0.01%".
+    """
+    text = template.format(point[column])
+    if point.get(f"{column}_censored"):
+        text = f"{CENSORED_SIGN} {text}"
+    elif point[column] > 0 and text == template.format(0):
+        text = "< " + "1".join(text.rsplit("0", 1))
+    return marked(text, point) if "too_short" in point else text
+
+
+def encode_names():
+    """Returns the encoding of a y-axis with one row per value of the column `name`, in the order of the data."""
+    axis = alt.Axis(ticks=False, domain=False, labelPadding=6, labelLimit=200)
+    return alt.Y("name:N", sort=None, title=None, axis=axis)
+
+
+def bars(data, value, by="policy", *, panel=None, template="{:.2%}", title="", width=230):
+    """Plots the column `value`, with one bar per value of the column `by`. `template` formats the number beside each bar.
+
+    Each value of the column `panel` gets a panel, whose title ends in that value. All panels have the same scale.
+    `width` is that of a panel, in pixels.
+    """
+    data = data.drop_nulls(value)
+    if data.is_empty():
+        return Markdown(f"These results have no {title_of(value)} to plot.")
+
+    texts = pl.Series([format_value(point, value, template) for point in data.iter_rows(named=True)])
+    heading = pl.format("{}: {}", pl.lit(title), panel) if panel else pl.lit(title)
+    rows = data.select(name=by, value=value, text=texts, panel=heading)
+    # The longest bar leaves room for its number.
+    end = (rows["value"].max() or 1) * width / (width - LETTER_WIDTH * texts.str.len_chars().max())
+    horizontal = alt.X("value:Q", axis=None, scale=alt.Scale(domain=[0, end], nice=False))
+    color = alt.Color("name:N", scale=color_scale(rows["name"]), legend=None)
+
+    panels = []
+    for part in rows.partition_by("panel", maintain_order=True):
+        base = alt.Chart(part).encode(x=horizontal, y=encode_names())
+        layers = base.mark_bar().encode(color=color) + base.mark_text(align="left", dx=4).encode(text="text:N")
+        panels.append(layers.properties(width=width, height=ROW_HEIGHT * len(part), title=part["panel"][0]))
+    return with_signs_explained(alt.hconcat(*panels), texts)
+
+
+def boxes(data, value, by, axis):
+    """Plots the distribution of the column `value` on an `Axis`, with one row per value of the column `by`.
+
+    A bar spans the middle half of the values, with a mark at the median. A line spans all of them, as far as the axis reaches.
+    """
+    values = pl.col(value).clip(axis.low, axis.high)
+    quantiles = {"low": 0, "q1": 0.25, "median": 0.5, "q3": 0.75, "high": 1}
+    rows = data.group_by(name=by, maintain_order=True).agg(**{name: values.quantile(q, "linear") for name, q in quantiles.items()})
+
+    base = alt.Chart(rows).encode(y=encode_names())
+    color = alt.Color("name:N", scale=color_scale(rows["name"]), legend=None)
+    chart = alt.layer(
+        base.mark_rule().encode(x=axis.encode(alt.X, "low"), x2="high:Q", color=color),
+        base.mark_bar(size=11).encode(x=axis.encode(alt.X, "q1"), x2="q3:Q", color=color),
+        base.mark_tick(color="black", size=16, thickness=1.5, opacity=1).encode(x=axis.encode(alt.X, "median")),
+    ).properties(width=FIGURE_SIZE[0], height=ROW_HEIGHT * len(rows))
+    return with_note(chart, f"{data['too_short'].sum()} of the {len(data):,} runs are too short for their load.")
+
+
+def beside(*figures):
+    """Returns the figures in a row, each with its own colors. A figure without data is left out."""
+    drawn = [figure for figure in figures if not isinstance(figure, Markdown)]
+    if not drawn:
+        return figures[0]
+    return alt.hconcat(*drawn).resolve_scale(color="independent", size="independent", strokeDash="independent", strokeWidth="independent")
 
 
 def with_interval(row, metric):
@@ -314,6 +486,6 @@ def table(rows):
     if not rows:
         return Markdown("These results have no rows for this table.")
     cells = [["n/a" if value is None else str(value) for value in row.values()] for row in rows]
-    alignment = ["--:" if re.match(r"[-+]?\d|n/a", text) else "---" for text in cells[-1]]
+    alignment = ["--:" if re.match(r"([<>] )?[-+]?\d|n/a", text) else "---" for text in cells[-1]]
     legend = f"\n`{SHORT_SIGN}` {SHORT_LABEL}\n" if any(SHORT_SIGN in text for line in cells for text in line) else ""
     return Markdown("".join(f"| {' | '.join(line)} |\n" for line in [rows[0].keys(), alignment, *cells]) + legend)

@@ -41,6 +41,7 @@ INPUTS = [
     "notebooks/results.py",
     "data/oracles/stale_*.csv",
     "data/results/*/*.csv",
+    "data/results/*/*.svg",
     "data/fleets/*.csv",
     "data/scalability/criterion.csv",
     "data/scalability/scale.csv",

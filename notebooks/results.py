@@ -1,7 +1,6 @@
 """Finds and reads the CSV files that the notebooks analyze: the recorded ones, or your own."""
 
 import json
-import os
 from pathlib import Path
 
 import polars as pl
@@ -11,7 +10,6 @@ DATA = Path(__file__).resolve().parent.parent / "data"
 BENCHMARKS = {"fleets": "league.csv", "scalability": "scale.csv"}
 # These columns always hold counts or a verdict. If a sweep varies the whole table of that name, `NAME_text` has the axis.
 FIXED_COLUMNS = ("servers", "slo")
-UNITS_MS = {"ns": 1e-6, "us": 1e-3, "ms": 1.0, "s": 1e3, "min": 6e4, "h": 3.6e6}
 
 
 def has_results(directory, name):
@@ -23,10 +21,11 @@ def has_results(directory, name):
 
 
 def locate(root, *names):
-    """Returns the directory of results for each name, and prints it.
+    """Returns a dictionary with the directory of results for each name.
 
     `root` is None for the recorded results. Otherwise it is one output directory, or a directory that has
     them as `NAME/`. Recorded results stand in for those that it lacks, unless it has none at all.
+    With a `root`, the function prints which results it chose.
     """
     candidates = {name: [] if root is None else [Path(root).expanduser(), Path(root).expanduser() / name] for name in names}
     matches = {name: [path for path in paths if has_results(path, name)] for name, paths in candidates.items()}
@@ -35,11 +34,12 @@ def locate(root, *names):
             f"{Path(root).resolve()} has no results of {' or '.join(names)}. "
             "To plot another sweep, use reading_a_sweep.ipynb."
         )
-    directories = []
+    directories = {}
     for name, paths in matches.items():
         recorded = DATA / name if name in BENCHMARKS else DATA / "results" / name
-        print(f"{name}: {paths[0]}" if paths else f"{name}: recorded results in {Path(os.path.relpath(recorded)).as_posix()}")
-        directories.append(paths[0] if paths else recorded)
+        directories[name] = paths[0] if paths else recorded
+        if root is not None:
+            print(f"{name}: {paths[0] if paths else 'recorded results'}")
     return directories
 
 
@@ -70,10 +70,3 @@ def read_points(directory):
         for kind, settings in zip(kinds, parameters)
     ]
     return points.with_columns(policy=pl.Series(names))
-
-
-def in_ms(column):
-    """Returns an expression that converts a column of durations such as `20ms` to milliseconds."""
-    text = pl.col(column).cast(pl.String)
-    number = text.str.extract(r"^([\d.]+)").cast(pl.Float64)
-    return number * text.str.extract(r"([a-z]+)$").replace_strict(UNITS_MS, return_dtype=pl.Float64)

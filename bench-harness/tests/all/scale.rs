@@ -44,7 +44,7 @@ fn read(file: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join(file)).unwrap()
 }
 
-/// Returns the names and polars types in the notebook's `COLUMNS`. It loads no other column.
+/// Returns the names and polars types in the notebook's `COLUMNS`. It uses no other column.
 fn notebook_columns() -> Vec<(String, String)> {
     let notebook: Value = serde_json::from_str(&read("notebooks/scalability.ipynb")).unwrap();
     let cells = notebook["cells"].as_array().unwrap();
