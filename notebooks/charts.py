@@ -308,10 +308,11 @@ class Plot:
         areas = self.encode_by_name(alt.Size, [2 * (2 + width) ** 2 for width in self.line_widths])
         return self.start_layer(part).mark_circle(opacity=1, clip=True).encode(size=areas)
 
-    def draw_scatter(self, part):
-        """Draws a dot per row, and a legend of the names."""
-        color = self.encode_by_name(alt.Color, self.colors).legend(title=None)
-        shape = alt.Shape("name:N", scale=alt.Scale(domain=list(self.styles)), title=None)
+    def draw_scatter(self, part, has_legend):
+        """Draws a symbol per row, whose color and shape show its name."""
+        legend = alt.Legend(title=None) if has_legend else None
+        color = alt.Color("name:N", scale=alt.Scale(domain=list(self.styles), range=self.colors), legend=legend)
+        shape = alt.Shape("name:N", scale=alt.Scale(domain=list(self.styles)), legend=legend)
         return self.start_layer(part).mark_point(filled=True, size=60, opacity=0.85).encode(color=color, shape=shape)
 
     def draw_marks(self, part):
@@ -392,9 +393,11 @@ def scatter(data, x, y, by, *, panel):
         return Markdown(f"These results have no {title_of(y)} to plot.")
 
     plot = Plot(Axis.fit(x, rows["x"]), Axis.fit(y, rows["y"]), *PANEL_SIZE, rows)
+    parts = rows.partition_by("panel", maintain_order=True)
     panels = []
-    for part in rows.partition_by("panel", maintain_order=True):
-        layers = alt.layer(plot.draw_scatter(part), *plot.draw_marks(part)).resolve_scale(shape="independent")
+    for part in parts:
+        layers = alt.layer(plot.draw_scatter(part, has_legend=part is parts[-1]), *plot.draw_marks(part))
+        layers = layers.resolve_scale(color="independent", shape="independent")
         panels.append(layers.properties(width=plot.width, height=plot.height, title=part["panel"][0]))
     return alt.concat(*panels)
 
