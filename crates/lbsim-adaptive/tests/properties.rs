@@ -164,6 +164,7 @@ enum Call {
     /// Finishes a ticket of a twin that got the same insertions and removals.
     FinishForeign(Outcome),
     Report(u32, LoadReport),
+    ResponseLoad(Index, u32),
     Advance(Duration),
     SetClock(Duration),
 }
@@ -194,14 +195,16 @@ fn any_call() -> impl Strategy<Value = Call> {
         5 => (any::<Index>(), outcome.clone()).prop_map(|(index, outcome)| Call::Finish(index, outcome)),
         1 => outcome.prop_map(Call::FinishForeign),
         2 => (0..KEYS, report).prop_map(|(key, report)| Call::Report(key, report)),
+        3 => (any::<Index>(), count()).prop_map(|(index, load)| Call::ResponseLoad(index, load)),
         3 => any_duration().prop_map(Call::Advance),
         1 => any_duration().prop_map(Call::SetClock),
     ]
 }
 
 /// Makes `calls` and compares each result with a model. Finishes all tickets at the end.
-fn check_calls(calls: &[Call], seed: u64) -> Client {
+fn check_calls(calls: &[Call], uses_response_load: bool, seed: u64) -> Client {
     let mut client = Client::new(0, seed);
+    client.balancer = client.balancer.with_response_load(uses_response_load);
     let mut twin = Client::new(0, seed);
     let mut in_flight = BTreeMap::<u32, u32>::new();
     // The key of a ticket is `None` once its server was removed.
@@ -244,7 +247,11 @@ fn check_calls(calls: &[Call], seed: u64) -> Client {
             Call::FinishForeign(outcome) if !twin.balancer.is_empty() => {
                 balancer.finish(twin.pick().1, *now, outcome);
             }
-            Call::Finish(..) | Call::FinishForeign(_) => {}
+            Call::ResponseLoad(index, load) if !tickets.is_empty() => {
+                let (_, ticket) = index.get_mut(&mut tickets);
+                balancer.report_response_load(ticket, *now, load);
+            }
+            Call::Finish(..) | Call::FinishForeign(_) | Call::ResponseLoad(..) => {}
             Call::Report(key, report) => balancer.report(&key, *now, report),
             Call::Advance(step) => *now = now.saturating_add(step),
             Call::SetClock(time) => *now = time,
@@ -281,9 +288,10 @@ proptest! {
     #[test]
     fn any_order_of_calls_agrees_with_the_model(
         calls in collection::vec(any_call(), 0..200),
+        uses_response_load: bool,
         seed: u64,
     ) {
-        check_calls(&calls, seed);
+        check_calls(&calls, uses_response_load, seed);
     }
 
     /// A single NaN or infinity in an estimate would stay forever, without any panic.
@@ -291,9 +299,10 @@ proptest! {
     fn no_history_does_lasting_damage(
         calls in collection::vec(any_call(), 0..100),
         fault in any_fault(),
+        uses_response_load: bool,
         seed: u64,
     ) {
-        let mut client = check_calls(&calls, seed);
+        let mut client = check_calls(&calls, uses_response_load, seed);
         // The last reports count until they expire, however absurd they are.
         client.balancer.pick_where(Duration::ZERO, &mut client.rng, |_| false);
         client.now = Duration::from_secs(61);
@@ -461,12 +470,14 @@ fn memory_does_not_grow_with_churn() {
 #[test]
 fn a_request_allocates_nothing() {
     let mut client = Client::new(100, 1);
+    client.balancer = client.balancer.with_response_load(true);
     client.send(100, |_| Behavior::Healthy);
     let allocations = allocation_counter::measure(|| {
         for _ in 0..1_000 {
-            let (key, ticket) = client.pick();
+            let (key, mut ticket) = client.pick();
             client.now += LATENCY;
             let Client { balancer, now, .. } = &mut client;
+            balancer.report_response_load(&mut ticket, *now, 0);
             balancer.finish(ticket, *now, Outcome::Success);
             balancer.report(&key, *now, LoadReport::default());
         }
