@@ -442,6 +442,63 @@ fn a_very_fast_first_response_does_not_build_queues() {
     assert!(after_check < usual * 3 / 2, "{after_check:?}, {usual:?}");
 }
 
+/// Returns the p99 of 16 clients that keep 40 servers with one worker each 85% busy. The first
+/// `reporting` servers put their load into their responses.
+fn measure_p99_with_loads(reporting: u32, uses_response_load: bool) -> Duration {
+    const SERVERS: u32 = 40;
+    const CLIENTS: u32 = 16;
+
+    let mut balancers = Vec::new();
+    for _ in 0..CLIENTS {
+        let balancer = Client::new(SERVERS, 0).balancer;
+        balancers.push(balancer.with_response_load(uses_response_load));
+    }
+    let mut rng = Pcg64Mcg::seed_from_u64(1);
+    let mut free_at = [Duration::ZERO; SERVERS as usize];
+    let mut loads = [0; SERVERS as usize];
+    let mut endings = BTreeMap::<(Duration, u32), (usize, u32, Ticket)>::new();
+    let mut latencies = Vec::new();
+
+    for number in 0..40_000 {
+        let now = LATENCY * number * 100 / (85 * SERVERS);
+        while let Some(first) = endings.first_entry()
+            && first.key().0 <= now
+        {
+            let ((end, _), (client, key, mut ticket)) = first.remove_entry();
+            loads[key as usize] -= 1;
+            if key < reporting {
+                balancers[client].report_response_load(&mut ticket, end, loads[key as usize]);
+            }
+            balancers[client].finish(ticket, end, Outcome::Success);
+        }
+
+        let client = (rng.next_u32() % CLIENTS) as usize;
+        let (&key, ticket) = balancers[client].pick(now, &mut rng).expect("servers");
+        // A geometric distribution with the mean 2.
+        let work = rng.next_u32().leading_zeros() + 1;
+        let end = now.max(free_at[key as usize]) + LATENCY * work / 2;
+        free_at[key as usize] = end;
+        loads[key as usize] += 1;
+        endings.insert((end, number), (client, key, ticket));
+        latencies.push(end.saturating_sub(now));
+    }
+
+    latencies.sort_unstable();
+    latencies[latencies.len() * 99 / 100]
+}
+
+#[test]
+fn the_load_in_responses_lowers_the_p99_and_a_missing_load_does_no_harm() {
+    let default = measure_p99_with_loads(40, false);
+    for (reporting, max_percent) in [(40, 80), (39, 80), (20, 110), (0, 100)] {
+        let p99 = measure_p99_with_loads(reporting, true);
+        assert!(
+            p99 <= default * max_percent / 100,
+            "{reporting}: {p99:?}, {default:?}"
+        );
+    }
+}
+
 #[test]
 fn memory_does_not_grow_with_churn() {
     const SERVERS: u32 = 100;

@@ -4,6 +4,8 @@
 //! ```console
 //! $ cargo run -- 127.0.0.1:8080 127.0.0.1:8001 127.0.0.1:8002
 //! ```
+//!
+//! The option `--response-load`, before the addresses, turns on [`Balance::with_response_load`].
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,18 +33,26 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub type Server = BoxService<Request<Incoming>, Response<Incoming>, BoxError>;
 
 fn main() -> Result<(), BoxError> {
-    run(|servers| Balance::new(ServiceList::new(servers)))
+    let mut words = std::env::args().skip(1).peekable();
+    let uses_response_load = words.next_if_eq("--response-load").is_some();
+
+    run(words, |servers| {
+        Balance::new(ServiceList::new(servers)).with_response_load(uses_response_load)
+    })
 }
 
-/// Runs the proxy with the balancer that `balance` builds from the servers. Returns only if the
-/// proxy cannot start.
-pub fn run<S, B>(balance: impl FnOnce(Vec<Server>) -> S) -> Result<(), BoxError>
+/// Runs the proxy with the balancer that `balance` builds from the servers. The first of the
+/// `addresses` is the proxy's own. Returns only if the proxy cannot start.
+pub fn run<S, B>(
+    addresses: impl Iterator<Item = String>,
+    balance: impl FnOnce(Vec<Server>) -> S,
+) -> Result<(), BoxError>
 where
     S: Service<Request<Incoming>, Response = Response<B>, Error = BoxError> + Send + 'static,
     S::Future: Send,
     B: Body<Data = Bytes, Error = hyper::Error> + Send + 'static,
 {
-    let arguments = parse_arguments()?;
+    let arguments = parse_arguments(addresses)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -75,10 +85,10 @@ struct Arguments {
     servers: Vec<SocketAddr>,
 }
 
-fn parse_arguments() -> Result<Arguments, BoxError> {
+fn parse_arguments(words: impl Iterator<Item = String>) -> Result<Arguments, BoxError> {
     let mut addresses = Vec::new();
-    for argument in std::env::args().skip(1) {
-        let address: SocketAddr = argument.parse().map_err(|_| USAGE)?;
+    for word in words {
+        let address: SocketAddr = word.parse().map_err(|_| USAGE)?;
         addresses.push(address);
     }
     if addresses.len() < 2 {

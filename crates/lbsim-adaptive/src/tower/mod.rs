@@ -175,6 +175,21 @@ where
         self
     }
 
+    /// Sets whether the balancer trusts `active_requests` in a response's
+    /// [ORCA report](read_load_report) 32 times as long as by default. This helps most if several
+    /// clients share many servers with one or two workers each.
+    ///
+    /// **The load must include the server's queue,** or else the p99 can be several times as high as
+    /// without the setting. A missing or malformed report is ignored, and so is a report of over
+    /// 10,000 requests. [`Balancer::with_response_load`] has the details.
+    #[must_use]
+    pub fn with_response_load(self, is_enabled: bool) -> Self {
+        let (mut balancer, _) = self.shared.lock();
+        *balancer = std::mem::take(&mut *balancer).with_response_load(is_enabled);
+        drop(balancer);
+        self
+    }
+
     /// Returns a handle that shows each server's requests in flight and its penalty.
     pub fn monitor(&self) -> Monitor<D::Key> {
         self.shared.clone()

@@ -53,6 +53,10 @@ impl<K: Ord + Clone> Attempt<K> {
         };
         let report = headers.and_then(read_load_report);
         let (mut balancer, now) = self.shared.lock();
+        if let Some(report) = report {
+            balancer.report_response_load(&mut ticket, now, report.active_requests);
+        }
+
         if let Some(outcome) = outcome {
             if let Some(waited_until) = self.waited_until {
                 ticket.exclude(waited_until.elapsed());
@@ -62,6 +66,7 @@ impl<K: Ord + Clone> Attempt<K> {
             balancer.start_response(&ticket);
             (self.ticket, self.waited_until) = (Some(ticket), Some(Instant::now()));
         }
+
         if let Some(report) = report {
             balancer.report(&self.key, now, report);
         }

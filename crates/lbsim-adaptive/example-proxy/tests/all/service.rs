@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use futures_util::{Stream, stream};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full, StreamBody};
@@ -481,6 +482,81 @@ async fn a_reported_queue_drives_requests_away() {
     for reply in replies {
         let share = measure_share(Server::new(reply)).await;
         assert!(share < 0.08, "{share}");
+    }
+}
+
+/// The part of a response that has its load report.
+#[derive(Clone, Copy, Debug)]
+enum Carrier {
+    HeadWithoutBody,
+    HeadBeforeBody,
+    Trailers,
+}
+
+/// Sends 200 batches of four requests to four servers. Each batch is followed by a pause, in
+/// which an ordinary report fades. Returns the selected servers. Server 0 reports `load`, and
+/// the others report that they are idle.
+async fn select_by_load(load: &str, carrier: Carrier, uses_response_load: bool) -> Vec<usize> {
+    let servers = [load, "0", "0", "0"].map(|load| {
+        let report = format!("TEXT named_metrics.active_requests={load}");
+        tower::service_fn(move |()| {
+            let field = ("endpoint-load-metrics", report.as_str());
+            let response = match carrier {
+                Carrier::HeadWithoutBody => reply(200, &[field], Empty::new()),
+                Carrier::HeadBeforeBody => reply(200, &[field], Full::from("body")),
+                Carrier::Trailers => grpc_reply_with(&[("grpc-status", "0"), field]),
+            };
+            async {
+                sleep(LATENCY).await;
+                response
+            }
+        })
+    });
+    let seeded = Balance::new(ServiceList::new(servers)).with_seed(1);
+    let mut balance = seeded.with_response_load(uses_response_load);
+
+    let mut keys = Vec::new();
+    for _ in 0..200 {
+        let mut responses = Vec::new();
+        for _ in 0..4 {
+            responses.push(balance.ready().await.expect("ready").call(()));
+        }
+        for response in join_all(responses).await {
+            let (head, body) = response.expect("a response").into_parts();
+            body.collect().await.expect("a body");
+            keys.push(head.extensions.get::<Selected<usize>>().expect("a key").key);
+        }
+        sleep(4 * LATENCY).await;
+    }
+    keys
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_response_load_a_reported_queue_counts_for_longer() {
+    for carrier in [
+        Carrier::HeadWithoutBody,
+        Carrier::HeadBeforeBody,
+        Carrier::Trailers,
+    ] {
+        // A fair share is 200. The load fades after 64 latencies, which is once in 13 batches.
+        for (uses_response_load, expected) in [(false, 150..250), (true, 1..40)] {
+            let keys = select_by_load("10000", carrier, uses_response_load).await;
+            let count = keys.iter().filter(|key| **key == 0).count();
+            assert!(expected.contains(&count), "{carrier:?}: {count}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_response_load_a_malformed_or_huge_load_counts_as_missing() {
+    let missing = select_by_load("", Carrier::HeadWithoutBody, true).await;
+    let count = missing.iter().filter(|key| **key == 0).count();
+    // Servers that are known to be idle are preferred, but server 0 keeps half of its fair share.
+    assert!((100..=200).contains(&count), "{count}");
+
+    for load in ["many", "-1", "NaN", "10001", "1e300"] {
+        let keys = select_by_load(load, Carrier::HeadWithoutBody, true).await;
+        assert!(keys == missing, "{load}");
     }
 }
 

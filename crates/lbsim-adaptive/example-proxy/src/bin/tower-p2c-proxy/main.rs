@@ -16,7 +16,7 @@ const DEFAULT_RTT: Duration = Duration::from_millis(30);
 const DECAY: Duration = Duration::from_secs(10);
 
 fn main() -> Result<(), tower::BoxError> {
-    proxy::run(|servers| {
+    proxy::run(std::env::args().skip(1), |servers| {
         let servers = ServiceList::new(servers);
         let completion = CompleteOnResponse::default();
         Balance::new(PeakEwmaDiscover::new(
