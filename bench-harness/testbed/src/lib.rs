@@ -2,7 +2,9 @@
 //!
 //! The proxy runs on the loopback interface. Emulated clients send the simulation's requests at the
 //! same times. Emulated servers take the same service times and suffer the same faults. They have a
-//! concurrency limit, cores and a queue, and ignore the other settings of a server.
+//! concurrency limit, cores and a queue, and ignore the other settings of a server. With
+//! `heartbeat.piggyback`, a served response that is not streamed has an ORCA report of the server's
+//! load and limit, but not of its latency.
 //!
 //! The crate builds only on Linux, which can give each server its own loopback address.
 
@@ -55,6 +57,8 @@ pub struct Trial<'a> {
     params: RunParams,
     requests: Vec<Request>,
     launch: Launch<'a>,
+    /// Whether the servers report their load in their responses.
+    reports_load: bool,
     /// How the servers write their responses.
     pub style: ResponseStyle,
 }
@@ -68,6 +72,7 @@ impl<'a> Trial<'a> {
             requests: load_generator::generate(scenario, &params, trace),
             params,
             launch,
+            reports_load: scenario.heartbeat.piggyback,
             style: ResponseStyle::default(),
         }
     }

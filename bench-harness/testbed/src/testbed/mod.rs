@@ -89,6 +89,8 @@ pub struct Testbed<'a> {
     params: &'a RunParams,
     requests: &'a [Request],
     style: ResponseStyle,
+    /// Whether the servers report their load in their responses.
+    reports_load: bool,
     /// The addresses on which the proxies listen.
     balancers: Vec<SocketAddrV4>,
     /// The addresses on which the servers listen.
@@ -226,6 +228,7 @@ impl<'a> Testbed<'a> {
             params,
             requests,
             style: trial.style,
+            reports_load: trial.reports_load,
             idle: vec![Vec::new(); balancers.len()],
             balancers,
             servers: Vec::new(),
@@ -439,7 +442,11 @@ impl<'a> Testbed<'a> {
                     Progress::Done if self.style == ResponseStyle::Streamed => {
                         self.end_response(token, STREAMED_BODY);
                     }
-                    Progress::Done => self.respond(token, 200),
+                    Progress::Done if self.reports_load => {
+                        let report = self.backends[id].format_load_report();
+                        self.respond(token, 200, &report);
+                    }
+                    Progress::Done => self.respond(token, 200, ""),
                 }
                 // Use the planned time, so that a late timer does not delay the queued requests.
                 self.start_queued(id, at_ns);
@@ -499,8 +506,9 @@ impl<'a> Testbed<'a> {
         self.timers = timers.into();
     }
 
-    fn respond(&mut self, token: Token, status: u16) {
-        let text = format!("HTTP/1.1 {status} lbsim\r\nContent-Length: 0\r\n\r\n");
+    /// Sends a response without a body. Each line of `headers` must end with CRLF.
+    fn respond(&mut self, token: Token, status: u16, headers: &str) {
+        let text = format!("HTTP/1.1 {status} lbsim\r\n{headers}Content-Length: 0\r\n\r\n");
         self.end_response(token, text.as_bytes());
     }
 
@@ -676,8 +684,8 @@ impl<'a> Testbed<'a> {
         }
 
         match admission.status() {
-            Some(500) if self.style == ResponseStyle::NotFound => self.respond(token, 404),
-            Some(status) => self.respond(token, status),
+            Some(500) if self.style == ResponseStyle::NotFound => self.respond(token, 404, ""),
+            Some(status) => self.respond(token, status, ""),
             None => {
                 if self.style == ResponseStyle::Streamed {
                     self.sockets.write(token, STREAMED_HEAD);

@@ -76,6 +76,33 @@ fn the_style_decides_what_a_server_sends_at_once() {
 }
 
 #[test]
+fn with_piggyback_a_response_reports_the_other_requests_including_the_queue() {
+    let report = "endpoint-load-metrics: TEXT named_metrics.active_requests=2, \
+                  named_metrics.concurrency_limit=1\r\n";
+    for (piggyback, headers) in [(true, report), (false, "")] {
+        let text = SCENARIO.replace("backlog = 0", "backlog = 2");
+        let text = format!("{text}\nheartbeat.piggyback = {piggyback}");
+        let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("a scenario");
+        let trial = trial_without_proxy(&scenario);
+        let mut testbed = testbed(&trial);
+
+        let mut stream = TcpStream::connect(testbed.servers[0]).expect("a connection");
+        let request = b"GET / HTTP/1.1\r\nx-lbsim: 0\r\n\r\n";
+        stream.write_all(&request.repeat(3)).expect("a write");
+        while testbed.run.served < 3 {
+            testbed.step(|| 0, MILLISECOND).expect("a step");
+        }
+        testbed.step(|| SECOND, 0).expect("a step");
+        drop(testbed);
+
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("a response");
+        let expected = format!("HTTP/1.1 200 lbsim\r\n{headers}Content-Length: 0\r\n\r\n");
+        assert_eq!(response, expected);
+    }
+}
+
+#[test]
 fn clients_send_post_for_the_share_that_is_not_idempotent() {
     let trial = trial("workload.idempotent = 0.7");
     let posts = trial
