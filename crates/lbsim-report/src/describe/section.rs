@@ -14,6 +14,8 @@ pub enum Topic {
     Load,
     /// The interval of the heartbeats.
     Heartbeats,
+    /// The interval of the gossip rounds.
+    Gossip,
     /// The injected faults, and how soon the load balancers detect them.
     Fault,
     /// The rules by which a load balancer marks a server as down.
@@ -36,6 +38,7 @@ impl Topic {
             Self::Servers => "Servers",
             Self::Load => "Load",
             Self::Heartbeats => "Heartbeats",
+            Self::Gossip => "Gossip",
             Self::Fault => "Fault",
             Self::Detection => "Detection",
             Self::ServerList => "Server list",
