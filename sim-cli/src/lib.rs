@@ -18,6 +18,7 @@ pub mod list;
 mod names;
 mod options;
 mod program;
+mod python;
 mod server;
 mod simulate;
 mod terminal;

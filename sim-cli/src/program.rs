@@ -14,11 +14,13 @@ use lbsim_report::format::concepts::advise_on_option;
 use lbsim_report::format::{break_line, max_width, set_terminal_width};
 use lbsim_runner::study::KEYS;
 use serde::Deserialize;
+use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 use sim_core::engine::prelude::CustomExtension;
 
 use crate::commands::{Command, HELP, dispatch};
 use crate::error::CliError;
+use crate::python;
 use crate::terminal::{print_status, report_error};
 
 /// What clap prints before a tip.
@@ -46,7 +48,12 @@ pub fn run(policies: &[CustomPolicy], extensions: Vec<CustomExtension>) -> ExitC
         CustomExtension::register(extensions);
         let arguments = match parse_arguments() {
             Ok(arguments) => arguments,
-            Err(usage) => return print_usage(&with_option_tip(usage)),
+            Err(usage) => {
+                return match explain_to_python(&usage) {
+                    Some(error) => fail(error.into()),
+                    None => print_usage(&with_option_tip(usage)),
+                };
+            }
         };
         dispatch(arguments, policies).unwrap_or_else(fail)
     };
@@ -78,6 +85,30 @@ fn record_error(error: &CliError) {
         // If the write fails, the Python package reads the error from standard error instead.
         let _ = std::fs::write(file, recorded.to_string());
     }
+}
+
+/// Words the error `usage` for a user of the Python package, who has passed a keyword argument rather
+/// than an option. Returns `None` if Python is not the caller, or if `usage` is not about an unknown option.
+fn explain_to_python(usage: &clap::Error) -> Option<UserError> {
+    if std::env::var_os(ERROR_FILE_VARIABLE).is_none() || usage.kind() != UnknownArgument {
+        return None;
+    }
+    let Some(ContextValue::String(option)) = usage.get(ContextKind::InvalidArg) else {
+        return None;
+    };
+
+    let texts = HelpTexts::load();
+    let similar_option = match usage.get(ContextKind::SuggestedArg) {
+        Some(ContextValue::String(similar)) if !is_name_of_key(option) => Some(similar.as_str()),
+        _ => None,
+    };
+    let intended_option = texts.intended_option(option).or(similar_option);
+    let command = std::env::args_os().nth(1).unwrap_or_default();
+    Some(python::explain_unknown_argument(
+        &command.to_string_lossy(),
+        option,
+        intended_option,
+    ))
 }
 
 /// Prints an error as JSON to standard output if the command line contains `--json`. Looks for that
