@@ -3,7 +3,8 @@
 use super::palette::Stroke;
 use super::scale::Scale;
 use super::svg::{
-    AXIS, BOLD, CHARACTER_WIDTH, Canvas, END, GRID, INK, LINE_HEIGHT, MIDDLE, Panel, text_width,
+    AXIS, BOLD, BOLD_WIDTH_FACTOR, CHARACTER_WIDTH, Canvas, END, GRID, INK, LINE_HEIGHT, MIDDLE,
+    Panel, text_width,
 };
 
 /// The vertical space above the title of a group and below the last bar, in pixels.
@@ -11,9 +12,6 @@ const GROUP_GAP: f64 = 4.0;
 
 /// How far the baseline of a group's title is above the group's first row, in pixels.
 const TITLE_RISE: f64 = 7.0;
-
-/// How much wider bold text is than regular text.
-const BOLD_WIDTH_FACTOR: f64 = 1.1;
 
 const PLOT_WIDTH: f64 = 440.0;
 const BAR_HEIGHT: f64 = 16.0;
@@ -85,7 +83,7 @@ impl BarChart {
         let axis_y = y + GROUP_GAP;
         let mut canvas = self.draw_axis(axis_y);
         let bottom = axis_y + 2.3 * LINE_HEIGHT;
-        canvas.text((PLOT_WIDTH / 2.0, bottom), MIDDLE, &self.scale.title);
+        canvas.text((PLOT_WIDTH / 2.0, bottom), MIDDLE, &self.scale.title());
         canvas.place(&bars, 0.0, 0.0);
         Panel {
             title: self.title.clone(),

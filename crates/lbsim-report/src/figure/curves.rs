@@ -52,6 +52,7 @@ impl Curves<'_> {
                 stroke: strokes[name],
                 kind: LineKind::Measured,
                 samples: self.samples(plot, name),
+                last_value: String::new(),
             });
             facets.push(Facet {
                 title: plot.to_owned(),
@@ -63,8 +64,8 @@ impl Curves<'_> {
         let chart = LineChart {
             title: self.title.to_owned(),
             x: Scale::for_values(self.x_title, &positions),
-            y: Scale::for_results(self.y_title, low, high, high),
-            facets: Facets::wrapped(facets),
+            y: Scale::for_results(self.y_title, low, high),
+            facets: Facets(vec![facets]),
         };
 
         Some(svg::stack(&[chart.draw()], &self.caption))

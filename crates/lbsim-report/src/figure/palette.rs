@@ -9,7 +9,9 @@ use sim_core::util::format::unique;
 
 /// The `stroke-dasharray` patterns that tell apart lines of the same color, such as one policy with
 /// different parameters.
-const DASHES: [&str; 4] = ["none", "7 4", "2 3", "10 3 2 3"];
+pub const DASHES: [&str; 4] = ["none", "7 4", "2 3", "10 3 2 3"];
+/// The number of shades that have a contrast ratio below 4 on a white background.
+const PALE_SHADES: usize = 3;
 
 /// The contents of `colors.toml`, which explains the fields.
 #[derive(Deserialize)]
@@ -44,8 +46,8 @@ impl Stroke {
         ..Self::REFERENCE
     };
 
-    /// The stroke of the request rate, which belongs to no policy.
-    pub const TRAFFIC: Self = Self::solid("#1d1e20");
+    /// The stroke of a line that belongs to no single policy, such as the request rate.
+    pub const NEUTRAL: Self = Self::solid("#1d1e20");
 
     /// Returns a solid stroke.
     pub const fn solid(color: &'static str) -> Self {
@@ -57,10 +59,13 @@ impl Stroke {
 }
 
 /// Returns the stroke for the value at `index` on a numeric axis with `count` ascending values.
-/// Higher values get darker shades.
+/// Higher values get darker shades. Text in the palest shades is hard to read, so only an axis with
+/// many values uses them.
 pub fn shade(index: usize, count: usize) -> Stroke {
     let shades = &PALETTE.shades;
-    Stroke::solid(&shades[index * (shades.len() - 1) / (count - 1).max(1)])
+    let first = PALE_SHADES.min(shades.len().saturating_sub(count));
+    let steps = shades.len() - 1 - first;
+    Stroke::solid(&shades[first + index * steps / (count - 1).max(1)])
 }
 
 /// Returns the stroke for each of `names`. Names that differ only in their parameters, such as

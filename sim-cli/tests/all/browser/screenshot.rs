@@ -14,7 +14,8 @@ use crate::support::documented_commands::prompted_arguments;
 /// A moment at which gossip has told only some of the load balancers of the crash.
 const MOMENT_S: f64 = 2.5;
 
-/// The width and the height of each picture, in pixels.
+/// The width and the height of the picture of the web UI, in pixels. The picture of the report has the
+/// same width.
 const SIZE: [u32; 2] = [1280, 800];
 
 /// Saves the visible part of the page as the file `name` in `target/tmp`.
@@ -53,5 +54,7 @@ fn the_quick_start_writes_a_report() {
     let mut page = open_report(folder.path(), arguments.expect("the quick start"));
     page.call("Emulation.setScrollbarsHidden", json!({ "hidden": true }));
     page.resize(SIZE);
+    let curves_end = page.run("Math.floor(document.querySelector('.answer').offsetTop) - 1");
+    page.resize([SIZE[0], curves_end.as_u64().expect("a position") as u32]);
     save_picture(&mut page, "report.png");
 }
