@@ -2,7 +2,7 @@
 
 use lbsim_report::format::concepts::{Concept, find_spelled_key};
 use lbsim_runner::study::KEYS;
-use sim_core::config::policy_known_as;
+use sim_core::config::policies_known_as;
 
 use super::terms::is_known_as;
 use super::{Example, FAULT_PATH, Fault, Key, Metric, Policy};
@@ -84,7 +84,7 @@ impl Searchable for Policy {
     }
 
     fn meant_by(word: &str) -> Vec<&'static str> {
-        Vec::from_iter(policy_known_as(word))
+        policies_known_as(word).to_vec()
     }
 }
 

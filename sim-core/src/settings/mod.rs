@@ -45,9 +45,9 @@ pub use reader::{Item, Section, SettingsReader, SourceTexts, join, list, path_co
 pub use schema::KeyDeclaration;
 #[doc(hidden)]
 pub use serde;
-pub(crate) use suggest::did_you_mean_any;
 #[doc(hidden)]
 pub use suggest::{did_you_mean, nearest};
+pub(crate) use suggest::{did_you_mean_any, did_you_mean_one_of};
 #[doc(hidden)]
 pub use toml_tree::{Entry, Location, SourceLayer, TomlNode, Value, parse_file};
 #[doc(hidden)]

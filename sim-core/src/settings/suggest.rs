@@ -58,7 +58,11 @@ pub(crate) fn did_you_mean_any(word: &str, names: &[&str]) -> Option<String> {
         .copied()
         .filter(|name| !word.is_empty() && name.contains(&word));
     let suggestions = unique(nearest(&word, names).into_iter().chain(containing));
+    did_you_mean_one_of(&suggestions)
+}
 
+/// Formats a "did you mean" hint with the first [`MAX_SUGGESTIONS`] of `suggestions`, if there are any.
+pub(crate) fn did_you_mean_one_of(suggestions: &[&str]) -> Option<String> {
     let quoted: Vec<String> = suggestions
         .iter()
         .take(MAX_SUGGESTIONS)
