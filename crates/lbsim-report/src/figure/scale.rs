@@ -138,7 +138,7 @@ impl Scale {
         let mut scale = if suits_logarithm(low, high) {
             // An interval can reach down to 0, which a logarithmic axis cannot show.
             let bottom = bottom.max(low / MIN_LOG_SPAN);
-            let margin = (top / bottom).powf(FITTED_MARGIN);
+            let margin = libm::pow(top / bottom, FITTED_MARGIN);
             let [start, end] = [bottom / margin, top * margin];
             Self::logarithmic(name, start, end).cut(start, end)
         } else {
