@@ -9,6 +9,11 @@ use super::ServerState;
 /// Factors of 16 and 50 gave about the same latencies.
 const SLOWER_AGING: u64 = 32;
 
+/// A higher load counts as missing. It is probably an error, such as a counter that has wrapped around,
+/// and it would keep requests away from the server for long. A server that really holds so many requests
+/// gains nothing from its load being known.
+pub(crate) const MAX_PLAUSIBLE_LOAD: u32 = 10_000;
+
 /// The load that a server has reported in a response.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseLoad {
