@@ -19,14 +19,16 @@ impl<'r> DroppedDimensions<'r> {
     /// a point, such as its marks, which must be equal too.
     ///
     /// A dimension stays if the sweep excludes one of its points. All dimensions stay if some point has
-    /// only a bound or no value, because the true values may then differ, or if the grid has no columns.
+    /// only a bound or has failed runs, because the true values may then differ, or if the grid has no
+    /// columns.
     pub fn find<T: PartialEq>(
         report: &'r Report,
         metric: &Metric,
         annotations: impl Fn(usize) -> T,
     ) -> Self {
         let grid = &report.grid;
-        let is_measured = |row: &Row| row.cell(metric).is_some_and(|cell| cell.is_final());
+        let is_measured =
+            |row: &Row| row.failed_runs == 0 && row.cell(metric).is_none_or(|cell| cell.is_final());
         if grid.columns.is_none() || !report.rows.iter().all(is_measured) {
             return Self::default();
         }
@@ -88,6 +90,8 @@ mod tests {
             ("1,a,10.01 1,b,10.06 2,a,20 2,b,20", false),
             ("1,a,10 1,b,10 1,c,10 2,a,20 2,b,20 2,c,21", false),
             ("1,a,10 1,b,10 2,a,20", false),
+            ("1,a,10 1,b,10 2,a, 2,b,", true),
+            ("1,a,10 1,b,10 2,a,20 2,b,", false),
             ("1,a,9 1,a,11 1,b,8 1,b,12 2,a,20 2,b,20", false),
             ("1,a,10 1,b,10 2,a,900,1,5 2,b,900,1,5", false),
         ] {

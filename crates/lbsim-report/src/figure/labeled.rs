@@ -9,7 +9,7 @@ use super::lines::{
     PageLayout, PagePlot, PageRow, SWATCH_WIDTH, count_columns, draw_swatch,
 };
 use super::svg::{
-    BOLD_WIDTH_FACTOR, CHARACTER_WIDTH, Canvas, LINE_HEIGHT, PADDING, Panel, text_width,
+    BOLD_WIDTH_FACTOR, CHARACTER_WIDTH, Canvas, LINE_HEIGHT, PADDING, Panel, SOFT_INK, text_width,
 };
 use crate::format::{break_line, style};
 
@@ -23,6 +23,8 @@ const USUAL_LABEL_WIDTH: f64 = 290.0;
 const MAX_LABEL_CHARACTERS: usize = 42;
 /// The distance from the edge of a plot to the text of a label, which leaves room for the swatch.
 const TEXT_INDENT: f64 = SWATCH_WIDTH + 2.0 * CHARACTER_WIDTH;
+/// Stands above the labels of a row with several plots, because their values hold only for the last plot.
+const LABELS_HEADING: &str = "In the last plot:";
 
 /// A line chart whose lines are labeled at their ends. Its title must name the vertical axis.
 pub(super) struct LabeledChart {
@@ -127,7 +129,10 @@ impl LabeledChart {
             let rows = chart.facets.wrap(max_columns);
             let columns = count_columns(&rows);
 
-            let mut label_width = if columns == 1 { USUAL_LABEL_WIDTH } else { 0.0 };
+            let mut label_width = match columns {
+                1 => USUAL_LABEL_WIDTH,
+                _ => CHARACTER_WIDTH + text_width(LABELS_HEADING),
+            };
             let mut plot_height = PLOT_HEIGHT;
             for labels in rows.iter().map(|row| list_labels(row)) {
                 label_width = labels.iter().map(Label::width).fold(label_width, f64::max);
@@ -188,6 +193,12 @@ impl Layout<'_> {
             } else {
                 let top = self.frame.measure_header(row);
                 panel.canvas.place(&self.draw_labels(row), panel.right, top);
+                if row.len() > 1 {
+                    let position = (panel.right + CHARACTER_WIDTH, top - LINE_HEIGHT + 5.0);
+                    panel
+                        .canvas
+                        .text(position, &format!("fill=\"{SOFT_INK}\""), LABELS_HEADING);
+                }
                 panel.right += self.label_width;
             }
             panels.push(panel);
@@ -399,6 +410,14 @@ mod tests {
             );
             let lengths: Vec<_> = chart.lay_out().rows.iter().map(|row| row.len()).collect();
             assert_eq!(lengths, expected);
+        }
+    }
+
+    #[test]
+    fn the_labels_of_several_plots_say_to_which_plot_they_belong() {
+        for (plot_count, expected) in [(1, false), (2, true)] {
+            let chart = build_chart("title", &vec![vec!["a".to_owned()]; plot_count]);
+            assert_eq!(chart.draw().canvas.0.contains(LABELS_HEADING), expected);
         }
     }
 
