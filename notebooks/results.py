@@ -17,7 +17,7 @@ def has_results(directory, name):
     if name in BENCHMARKS:
         return (directory / BENCHMARKS[name]).exists()
     manifest = directory / "manifest.json"
-    return manifest.exists() and json.loads(manifest.read_text(encoding="utf-8"))["name"] == name
+    return manifest.exists() and json.loads(manifest.read_text(encoding="utf-8")).get("name") == name
 
 
 def locate(root, *names):
