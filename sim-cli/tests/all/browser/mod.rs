@@ -495,11 +495,11 @@ fn reports_draw_their_charts() {
         assert_eq!(page.console, [""; 0]);
     };
     // Zipped keys count as one axis. Each metric has a figure, but the similar distributions have none.
-    // No text extends beyond its figure.
+    // No visible text extends beyond its figure. Either the plots for a phone or the others are hidden.
     let figures = "const box = element => element.getBoundingClientRect();
         const isCut = text => box(text).left < box(text.closest('figure')).left - 1 || box(text).right > innerWidth;
         const isShown = word => all('figure').some(figure => figure.textContent.includes(word));
-        return [count('figure'), all('figure text').filter(isCut).length, ['mean', 'utilization', '10ms', '20ms'].filter(isShown).length];";
+        return [count('figure'), all('figure text').filter(text => text.checkVisibility() && isCut(text)).length, ['mean', 'utilization', '10ms', '20ms'].filter(isShown).length];";
     open("sweep sweep.toml", figures, json!([2, 0, 4]));
     let run = "return [count('figure'), count('.stage'), texts('figure h2').includes('latency distribution')]";
     // With one worker per server, the two policies have clearly different distributions.
