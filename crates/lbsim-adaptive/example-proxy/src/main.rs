@@ -21,7 +21,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tower::util::BoxService;
 use tower::{BoxError, Service, ServiceExt, buffer::Buffer, discover::ServiceList};
 
-const USAGE: &str = "expected [--response-load] LISTEN_ADDRESS SERVER_ADDRESS..., each address like 127.0.0.1:8080";
+const USAGE: &str =
+    "expected [--response-load] LISTEN_ADDRESS SERVER_ADDRESS..., each address like 127.0.0.1:8080";
 /// How long a server may take to start its response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How many requests can wait in the buffer, which lets all connections share one balancer.
