@@ -128,8 +128,9 @@ mod tests {
                 .split_once(&format!("['{policy}', '"))
                 .expect(policy)
                 .1[..1];
+            // Prettier writes colors in lowercase.
             assert!(
-                styles.contains(&format!("--{hue}: light-dark({color},")),
+                styles.contains(&format!("--{hue}: light-dark({color},").to_lowercase()),
                 "{policy}"
             );
             assert!(
