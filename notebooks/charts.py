@@ -146,7 +146,9 @@ class Axis:
         return channel(
             f"{column}:Q",
             title=self.title,
-            scale=alt.Scale(type="log" if self.is_log else "linear", domain=[self.low, self.high], nice=False, zero=False),
+            scale=alt.Scale(
+                type="log" if self.is_log else "linear", domain=[self.low, self.high], nice=False, zero=False
+            ),
             axis=alt.Axis(format=number_format, labelOverlap="greedy", labelFlush=False, **placement, **options),
         )
 
@@ -183,7 +185,9 @@ def place_labels(curves):
     starts = {}
     for name, points in curves.items():
         (x, y), length = points[-1], LETTER_WIDTH * len(name)
-        crossings = [height for other in curves.values() for height in heights_between(other, x + LABEL_GAP, x + length)]
+        crossings = [
+            height for other in curves.values() for height in heights_between(other, x + LABEL_GAP, x + length)
+        ]
         if x > length and any(abs(height - y) < LABEL_HEIGHT / 2 for height in crossings):
             starts[name] = x - length, max([y, *heights_between(points, x - length, x)]) + LABEL_HEIGHT * 0.8
         else:
@@ -213,7 +217,9 @@ def find_marks(points, metric):
         pl.col("verdict") == "backlogged" if "verdict" in points.columns else pl.lit(False),
         pl.col("too_short") if "too_short" in points.columns else pl.lit(False),
     ]
-    return pl.concat_list(pl.when(condition).then(pl.lit(mark)) for mark, condition in zip(MARKS, applies)).list.drop_nulls()
+    return pl.concat_list(
+        pl.when(condition).then(pl.lit(mark)) for mark, condition in zip(MARKS, applies)
+    ).list.drop_nulls()
 
 
 def marked(text, point):
@@ -223,12 +229,16 @@ def marked(text, point):
 
 def mark_column(data, column):
     """Applies `marked` to a column of texts."""
-    return data.with_columns(pl.Series(column, [marked(row[column], row) for row in data.iter_rows(named=True)], pl.String))
+    return data.with_columns(
+        pl.Series(column, [marked(row[column], row) for row in data.iter_rows(named=True)], pl.String)
+    )
 
 
 def with_note(chart, *lines):
     """Returns a chart with lines of small text below it."""
-    note = alt.Title(list(lines), orient="bottom", fontSize=11, fontWeight="normal", color="#444", offset=12, lineHeight=15)
+    note = alt.Title(
+        list(lines), orient="bottom", fontSize=11, fontWeight="normal", color="#444", offset=12, lineHeight=15
+    )
     return alt.vconcat(chart, title=note)
 
 
@@ -244,7 +254,12 @@ def select_rows(data, x, y, by, panel):
     `x`, `y` and `by` are columns of `data`, and `panel` is an expression. Without a confidence interval, `low` and `high` equal `y`.
     """
     has_interval = f"{y}_ci_low" in data.columns
-    columns = {"x": x, "y": y, "low": f"{y}_ci_low" if has_interval else y, "high": f"{y}_ci_high" if has_interval else y}
+    columns = {
+        "x": x,
+        "y": y,
+        "low": f"{y}_ci_low" if has_interval else y,
+        "high": f"{y}_ci_high" if has_interval else y,
+    }
     numbers = {name: pl.col(column).cast(pl.Float64) for name, column in columns.items()}
     return data.select(name=by, panel=panel, marks=find_marks(data, y), **numbers).drop_nulls(["x", "y"])
 
@@ -335,13 +350,31 @@ class Plot:
             curves.setdefault(name, []).append(self.to_pixels(x, y))
 
         labels = pl.DataFrame(
-            {"name": name, "x": self.x_axis.value_at(left / self.width), "y": self.y_axis.value_at(bottom / self.height)}
+            {
+                "name": name,
+                "x": self.x_axis.value_at(left / self.width),
+                "y": self.y_axis.value_at(bottom / self.height),
+            }
             for name, (left, bottom) in place_labels(curves).items()
         )
         return self.start_layer(labels).mark_text(align="left", fontSize=12).encode(text="name:N")
 
 
-def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, shade=None, is_nested=False, title="", size=None):
+def lines(
+    data,
+    x,
+    y,
+    by="policy",
+    *,
+    panel=None,
+    x_axis={},
+    y_axis={},
+    references={},
+    shade=None,
+    is_nested=False,
+    title="",
+    size=None,
+):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
     If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them. Rows of `points.csv` get the `MARKS` that apply.
@@ -454,7 +487,9 @@ def boxes(data, value, by, axis):
     """
     values = pl.col(value).clip(axis.low, axis.high)
     quantiles = {"low": 0, "q1": 0.25, "median": 0.5, "q3": 0.75, "high": 1}
-    rows = data.group_by(name=by, maintain_order=True).agg(**{name: values.quantile(q, "linear") for name, q in quantiles.items()})
+    rows = data.group_by(name=by, maintain_order=True).agg(
+        **{name: values.quantile(q, "linear") for name, q in quantiles.items()}
+    )
 
     base = alt.Chart(rows).encode(y=encode_names())
     color = alt.Color("name:N", scale=color_scale(rows["name"]), legend=None)
@@ -471,7 +506,9 @@ def beside(*figures):
     drawn = [figure for figure in figures if not isinstance(figure, Markdown)]
     if not drawn:
         return figures[0]
-    return alt.hconcat(*drawn).resolve_scale(color="independent", size="independent", strokeDash="independent", strokeWidth="independent")
+    return alt.hconcat(*drawn).resolve_scale(
+        color="independent", size="independent", strokeDash="independent", strokeWidth="independent"
+    )
 
 
 def with_interval(row, metric):

@@ -95,7 +95,9 @@ def enter_environment():
     if not installed.exists() or installed.read_bytes() != lock.read_bytes():
         print(f"Installing the packages of {lock.name} into {ENVIRONMENT.relative_to(ROOT)}", flush=True)
         venv.create(ENVIRONMENT, clear=True, with_pip=True)
-        subprocess.run([python, "-m", "pip", "install", "-q", "--no-compile", "--require-hashes", "-r", lock], check=True)
+        subprocess.run(
+            [python, "-m", "pip", "install", "-q", "--no-compile", "--require-hashes", "-r", lock], check=True
+        )
         installed.write_bytes(lock.read_bytes())
     sys.exit(subprocess.run([python, *sys.argv]).returncode)
 
@@ -192,7 +194,11 @@ def find_unmarked(notebook):
             cell.source = "pass"
     execute(second, HALVE_SHORT_POINTS)
     pairs = zip(code_cells(notebook), code_cells(second))
-    return [cell.execution_count for cell, halved in pairs if any(map(lacks_mark, list_exhibits(cell), list_exhibits(halved)))]
+    return [
+        cell.execution_count
+        for cell, halved in pairs
+        if any(map(lacks_mark, list_exhibits(cell), list_exhibits(halved)))
+    ]
 
 
 def extract_docs(notebook, files):
@@ -201,13 +207,19 @@ def extract_docs(notebook, files):
         for tag in cell.metadata.get("tags", []):
             match tag.split(":"):
                 case ["figure", name]:
-                    files[ROOT / f"docs/figures/{name}.svg"] = with_dark_theme(cell.outputs[-1].data["image/svg+xml"]) + "\n"
+                    files[ROOT / f"docs/figures/{name}.svg"] = (
+                        with_dark_theme(cell.outputs[-1].data["image/svg+xml"]) + "\n"
+                    )
                 case ["table", page, name]:
                     path, start = ROOT / f"docs/{page}.md", f"<!-- table: {name} -->\n"
                     before, is_marked, rest = (files.get(path) or path.read_text(encoding="utf-8")).partition(start)
                     if not is_marked:
-                        sys.exit(f"docs/{page}.md has no line `{start.strip()}`. Add it, or remove the tag `{tag}` from its cell.")
-                    files[path] = f"{before}{start}\n{cell.outputs[-1].data['text/markdown']}\n{rest[rest.index('<!-- end -->'):]}"
+                        sys.exit(
+                            f"docs/{page}.md has no line `{start.strip()}`. Add it, or remove the tag `{tag}` from its cell."
+                        )
+                    files[path] = (
+                        f"{before}{start}\n{cell.outputs[-1].data['text/markdown']}\n{rest[rest.index('<!-- end -->') :]}"
+                    )
         for output in cell.outputs:
             output.get("data", {}).pop("image/svg+xml", None)
 
@@ -245,7 +257,9 @@ def main():
             failed.append(path.name)
             continue
         if unmarked:
-            print(f"The cells {unmarked} show points whose runs are too short. Lengthen the runs, or use `charts.marked`.")
+            print(
+                f"The cells {unmarked} show points whose runs are too short. Lengthen the runs, or use `charts.marked`."
+            )
             failed.append(path.name)
         if not arguments.write and text_output(notebook) != stored:
             print("The stored output is stale. Run `cargo xtask figures`.")

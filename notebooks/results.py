@@ -27,7 +27,9 @@ def locate(root, *names):
     them as `NAME/`. Recorded results stand in for those that it lacks, unless it has none at all.
     With a `root`, the function prints which results it chose.
     """
-    candidates = {name: [] if root is None else [Path(root).expanduser(), Path(root).expanduser() / name] for name in names}
+    candidates = {
+        name: [] if root is None else [Path(root).expanduser(), Path(root).expanduser() / name] for name in names
+    }
     matches = {name: [path for path in paths if has_results(path, name)] for name, paths in candidates.items()}
     if root is not None and not any(matches.values()):
         raise FileNotFoundError(
@@ -59,7 +61,11 @@ def read_points(directory):
     kinds = points["policy"].str.replace(r"(\(.*\))?(-\d+)?$", "")
     # A swept parameter has a column, so it is no part of the name.
     parameters = [
-        [setting for setting in text.split(";") if f"policy.{kind}.{setting.split('=')[0]}".replace(".", "_") not in points.columns]
+        [
+            setting
+            for setting in text.split(";")
+            if f"policy.{kind}.{setting.split('=')[0]}".replace(".", "_") not in points.columns
+        ]
         for kind, text in zip(kinds, points["policy_params"].cast(pl.String).fill_null(""))
     ]
     shared = {}

@@ -151,7 +151,9 @@ class Balancer(asyncio.DatagramProtocol):
         self.tasks = []  # The event loop holds only weak references to its tasks.
 
     async def open_connection(self, server):
-        self.connections[server] = await connect(self.addresses[server], self.respond, lambda: self.drop_connection(server))
+        self.connections[server] = await connect(
+            self.addresses[server], self.respond, lambda: self.drop_connection(server)
+        )
 
     def drop_connection(self, server):
         """Forgets the closed connection to `server`, and fails the requests that were in flight on it."""

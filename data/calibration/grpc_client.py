@@ -17,6 +17,7 @@ HEADER_END = b"\r\n\r\n"
 
 async def mirror_server(emulated, address):
     """Runs a gRPC server at `address` whenever the emulated server is up."""
+
     async def serve(head, context):
         try:
             reader, writer = await asyncio.open_connection(*emulated.split(":"))

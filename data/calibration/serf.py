@@ -7,7 +7,15 @@ SERF names the program.
 Times are taken when a log line is read. Each plan takes about 70 s.
 """
 
-import json, os, random, selectors, signal, subprocess, sys, tempfile, time
+import json
+import os
+import random
+import selectors
+import signal
+import subprocess
+import sys
+import tempfile
+import time
 
 import rig
 

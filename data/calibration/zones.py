@@ -36,7 +36,9 @@ def build_cluster(cell, is_ramp):
     rule, policy = cell["rule"], cell.get("policy", "round_robin")
     localities = []
     for group, (place, healthy, failed, weight) in enumerate(cell["groups"]):
-        servers = [endpoint(server_ip(group, i), SERVER_PORT, load_balancing_weight=weight) for i in range(healthy + failed)]
+        servers = [
+            endpoint(server_ip(group, i), SERVER_PORT, load_balancing_weight=weight) for i in range(healthy + failed)
+        ]
         locality = dict(lb_endpoints=servers, locality=dict(zone=place))
         if rule == "priority":
             locality["priority"] = int(place)
@@ -55,11 +57,15 @@ def build_cluster(cell, is_ramp):
     if rule in ("all", "priority"):
         common["zone_aware_lb_config"] = dict(routing_enabled=dict(value=0))
     interval = "0.25s" if is_ramp else "100s"
-    check = dict(timeout="100s", interval=interval, no_traffic_interval=interval, http_health_check=dict(path="/health"))
+    check = dict(
+        timeout="100s", interval=interval, no_traffic_interval=interval, http_health_check=dict(path="/health")
+    )
     check.update(unhealthy_threshold=1, healthy_threshold=1)
     factor = dict(overprovisioning_factor=round(100 * cell.get("factor", 1.4)))
     cluster = dict(name="servers", connect_timeout="100s", lb_policy=policy.upper(), common_lb_config=common)
-    cluster.update(health_checks=[check], load_assignment=dict(cluster_name="servers", endpoints=localities, policy=factor))
+    cluster.update(
+        health_checks=[check], load_assignment=dict(cluster_name="servers", endpoints=localities, policy=factor)
+    )
     if is_ramp:
         cluster[policy + "_lb_config"] = dict(slow_start_config=dict(slow_start_window=f"{WINDOW_S}s"))
     return cluster
@@ -79,7 +85,9 @@ def build_bootstrap(cell, is_ramp):
         "route_config": dict(virtual_hosts=[dict(name="all", domains=["*"], routes=[route])]),
         "http_filters": [dict(name="router", typed_config={"@type": FILTERS + "http.router.v3.Router"})],
     }
-    listener = dict(endpoint(*PROXY)["endpoint"], filter_chains=[dict(filters=[dict(name="http", typed_config=manager)])])
+    listener = dict(
+        endpoint(*PROXY)["endpoint"], filter_chains=[dict(filters=[dict(name="http", typed_config=manager)])]
+    )
     local = dict(name="local", load_assignment=dict(cluster_name="local", endpoints=nodes))
     return dict(
         node=dict(id="proxy", cluster="local", locality=dict(zone="a")),
@@ -125,7 +133,9 @@ async def main(name, _run):
     with tempfile.NamedTemporaryFile("w", suffix=".json") as config:
         json.dump(build_bootstrap(cell, kind == "ramps"), config)
         config.flush()
-        envoy = subprocess.Popen(["envoy", "-c", config.name, "--concurrency", "1", "--disable-hot-restart", "-l", "error"])
+        envoy = subprocess.Popen(
+            ["envoy", "-c", config.name, "--concurrency", "1", "--disable-hot-restart", "-l", "error"]
+        )
         try:
             # Envoy's start is a slow start too, which must be over.
             await asyncio.sleep(WINDOW_S + 4 if kind == "ramps" else 4)

@@ -31,7 +31,9 @@ def main():
     for name in arguments.names or recordings:
         command, out = recordings[name]["command"], ROOT / "target/recordings" / name
         print(f"$ {command}", flush=True)
-        if subprocess.run([*program, *command.split()[1:], "--out", out], cwd=ROOT, stdout=subprocess.DEVNULL).returncode:
+        if subprocess.run(
+            [*program, *command.split()[1:], "--out", out], cwd=ROOT, stdout=subprocess.DEVNULL
+        ).returncode:
             sys.exit(f"`{command}` failed.")
         for file in recordings[name]["files"]:
             (DIRECTORY / name).mkdir(exist_ok=True)

@@ -58,7 +58,19 @@ def install_packages(page):
 
     # uv installs the libraries much faster than pip, which then only has to build lbsim.
     libraries = [name for name in command[2:] if not name.startswith(".")]
-    run(["uv", "pip", "install", "--quiet", "--python", sys.executable, "--constraint", CONSTRAINTS.as_uri(), *libraries])
+    run(
+        [
+            "uv",
+            "pip",
+            "install",
+            "--quiet",
+            "--python",
+            sys.executable,
+            "--constraint",
+            CONSTRAINTS.as_uri(),
+            *libraries,
+        ]
+    )
     run([sys.executable, "-m", *command, "--build-constraint", CONSTRAINTS], ROOT)
     importlib.invalidate_caches()
 

@@ -86,7 +86,9 @@ def print_report(path: Path, comparisons: dict[str, Comparison]):
     unsafe = sum(comparison.is_unsafe() for comparison in comparisons.values())
 
     total = len(comparisons)
-    shares = f"{agreeing} of {total} scenarios agree ({agreeing / total:.0%}), and {close} are close ({close / total:.0%})"
+    shares = (
+        f"{agreeing} of {total} scenarios agree ({agreeing / total:.0%}), and {close} are close ({close / total:.0%})"
+    )
     print(f"{path.name}: {shares}. Unsafe verdicts: {unsafe}.")
 
     for name, comparison in comparisons.items():
