@@ -28,7 +28,8 @@ async function animate(image) {
   playAnimation(figure, animation.body);
 }
 
-for (const image of document.querySelectorAll('a[href*="#example."] > img')) observer.observe(image);
+for (const image of document.querySelectorAll('a[href*="#example."] > img'))
+  observer.observe(image);
 
 // A long sidebar starts at the entry of this page.
 const contents = document.querySelector('#contents'),

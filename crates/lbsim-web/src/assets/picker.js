@@ -42,7 +42,11 @@ function openPicker(noun, entries, onChoice, isCollapsed = false) {
 
   function showFirstGroup() {
     const firstGroup = entries.filter(({ group }) => group === entries[0].group);
-    const showAll = createElement('button', { className: 'more' }, `Show all ${entries.length} ${noun}`);
+    const showAll = createElement(
+      'button',
+      { className: 'more' },
+      `Show all ${entries.length} ${noun}`,
+    );
     showAll.onclick = () => {
       isCollapsed = false;
       showMatches();
@@ -142,11 +146,16 @@ function choosePolicy(side) {
     policies.every(builtIn => builtIn.name !== name),
   );
   const entries = [
-    ...custom.map(name => ({ name, about: 'Defined in the scenario file.', group: 'Custom policies' })),
+    ...custom.map(name => ({
+      name,
+      about: 'Defined in the scenario file.',
+      group: 'Custom policies',
+    })),
     ...policies,
   ];
   openPicker('policies', entries, ({ name }) =>
     requestChange(`side ${side}`, () => changeForPolicy(side, name)),
   );
 }
-const chooseExample = () => openPicker('examples', examples, ({ toml }) => openFleet({ toml }), true);
+const chooseExample = () =>
+  openPicker('examples', examples, ({ toml }) => openFleet({ toml }), true);

@@ -38,7 +38,8 @@ function showView(view) {
 /** Shows a step of the tour, counted from 0. */
 function showStep(stepIndex) {
   const step = tour[stepIndex];
-  const toml = tourScenarios[step.scenario] ?? examples.find(({ name }) => name === step.scenario).toml;
+  const toml =
+    tourScenarios[step.scenario] ?? examples.find(({ name }) => name === step.scenario).toml;
   const reveal = showStory({ ...step, toml });
 
   const isLast = stepIndex + 1 === tour.length;
@@ -164,7 +165,9 @@ function showStory(step) {
     scrollToSides();
   };
   $('#try .choice').replaceChildren(
-    ...choices.map(choice => createElement('button', { onclick: () => choose(choice) }, choice.name)),
+    ...choices.map(choice =>
+      createElement('button', { onclick: () => choose(choice) }, choice.name),
+    ),
   );
 
   showTried(step, tried);

@@ -341,7 +341,10 @@ class AnimationData {
       event => swallowsRequests(event) && isActive(event, (i + 1) * this.step_s),
     );
     // After the fault, a backlog with another cause must not count as stuck.
-    const lost = Math.min(this.lostBacklog(side, i), isSwallowing ? Infinity : side.stuckAfterFault);
+    const lost = Math.min(
+      this.lostBacklog(side, i),
+      isSwallowing ? Infinity : side.stuckAfterFault,
+    );
     side.stuck[i] = Math.min(side.in_flight[i], hanging || lost);
     if (isSwallowing) side.stuckAfterFault = side.stuck[i];
     // A request counts from the moment that it is stuck, because its timeout may be minutes away.

@@ -54,8 +54,11 @@ function describeView({ sides }, i, node) {
   if (!side.frames[i].nodes[node].isRunning) return `${name} is not running, and has no view.`;
   const withNode = sides.filter(({ frames }) => frames[i].nodes[node]);
   const ages = withNode.flatMap(({ frames }) => frames[i].nodes[node].age_ms ?? []);
-  if (!ages.length) return `${name} has no load reports, and counts only the requests that it has sent.`;
-  const isPartial = withNode.some(({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing)),
+  if (!ages.length)
+    return `${name} has no load reports, and counts only the requests that it has sent.`;
+  const isPartial = withNode.some(
+      ({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing),
+    ),
     range = [Math.min(...ages), Math.max(...ages)].map(ms => formatDuration(+ms.toPrecision(1))),
     age = [...new Set(range)].join(' to ');
   const blind = withNode.find(side => !side.counts_queue);
@@ -148,7 +151,11 @@ function describeBelievedDown({ servers, view_stride }, { believedDown, status }
   if (!believedDown) return [];
   if (believedDown > 1 || view_stride > 1) {
     const count = formatCount(believedDown);
-    return [`${count} server${believedDown > 1 ? 's' : ''} down`, `sees ${count} down`, `${count} down`];
+    return [
+      `${count} server${believedDown > 1 ? 's' : ''} down`,
+      `sees ${count} down`,
+      `${count} down`,
+    ];
   }
   const server = Array.from({ length: servers }, (_, k) => status(k)).indexOf(BELIEVED_DOWN);
   return [`server ${server} down`, `#${server} down`];
@@ -212,7 +219,13 @@ function messagesInTransit(animation, side, t, speed) {
  * Draws the messages in transit. To keep clear of the queues, a message moves sideways only in the
  * lane between the `boxes` and `laneBottom`. `serverPoint(k)` returns where it meets server `k`.
  */
-function drawMessages(pen, animation, side, { boxes, registry, laneBottom, serverPoint }, { t, speed }) {
+function drawMessages(
+  pen,
+  animation,
+  side,
+  { boxes, registry, laneBottom, serverPoint },
+  { t, speed },
+) {
   const messages = messagesInTransit(animation, side, t, speed);
   const boxOf = node => boxes[Math.min(node, boxes.length - 1)];
   const scale = pen.theme.rem / 15;
@@ -367,7 +380,13 @@ function drawView(pen, animation, side, i, node, top, maxLoad) {
     if (isWrong) {
       const frame = new Path2D();
       const y = top + firstCounted * rowHeight;
-      frame.roundRect(column * pitch + 1, y, pitch - 2, (labels.length - firstCounted) * rowHeight, 4);
+      frame.roundRect(
+        column * pitch + 1,
+        y,
+        pitch - 2,
+        (labels.length - firstCounted) * rowHeight,
+        4,
+      );
       if (isStatusWrong) pen.fill('red-pale', frame, 0.7);
       // A bar would be invisible in front of its own color.
       else if (fitsNumbers) pen.fill(`${side.hue}-pale`, frame, 0.7);

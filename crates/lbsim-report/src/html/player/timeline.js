@@ -58,7 +58,8 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
     const from = x(event.from_s);
     const width = Math.max(4, x(endOf(event, animation.duration_s)) - from);
     pen.bar('faint', from, 0, width, bottom);
-    if (index < lanes.length) pen.bar('soft', from, lanesTop + laneHeight * lanes[index], width - 1, 3);
+    if (index < lanes.length)
+      pen.bar('soft', from, lanesTop + laneHeight * lanes[index], width - 1, 3);
   });
   const charts = timelineCharts(animation);
   const unit = (bottom - charts.length * titleHeight) / sumOf(charts.map(chart => chart.share));
