@@ -17,6 +17,7 @@ fn examples_have_the_results_of_their_files_in_any_folder() {
     let sandbox = Sandbox::with_files(&[]);
     // A results directory with the same name must not shadow the example.
     fs::create_dir(sandbox.path("herd")).expect("created");
+
     for (command, name, extra_arguments) in [
         ("check", "two-generations", "--set nodes.count=2"),
         ("run", "herd", &format!("--json {SHORT}")),
@@ -35,6 +36,7 @@ fn examples_have_the_results_of_their_files_in_any_folder() {
         assert_eq!(by_name.0, 0, "{}", by_name.2);
         assert_eq!(by_name, by_path);
     }
+
     sandbox.run_quietly(&format!("sweep quickstart --out out {SHORT}"));
     assert!(sandbox.path("out/points.csv").exists());
 }
@@ -72,6 +74,7 @@ fn every_scenario_answers_one_question() {
     let mut all: Vec<&str> = files::examples(SCENARIOS)
         .map(|example| example.name)
         .collect();
+
     listed.sort_unstable();
     all.sort_unstable();
     assert_eq!(listed, all);
@@ -83,6 +86,7 @@ fn each_choice_of_the_tour_can_be_shown() {
     let tour: toml::Table = files::embedded_text("tour.toml").parse().expect("TOML");
     let steps = tour["step"].as_array().expect("steps");
     assert_eq!(steps.len(), 7);
+
     for step in steps {
         let name = step["scenario"].as_str().expect("a name");
         let text = match tour["scenarios"].get(name) {
@@ -90,43 +94,54 @@ fn each_choice_of_the_tour_can_be_shown() {
             None => files::examples(SCENARIOS).find_map(|s| (s.name == name).then_some(s.text)),
         };
         let text = text.unwrap_or_else(|| panic!("no scenario {name}"));
+
         let unchanged = toml::Value::from(vec![toml::Table::new()]);
         let choices = step.get("choices").unwrap_or(&unchanged);
-        for choice in choices.as_array().expect("choices") {
-            let choice_value = |key| choice.get(key);
-            let set = choice_value("set")
-                .and_then(toml::Value::as_table)
-                .into_iter()
-                .flatten();
-            let set: Vec<_> = set
-                .map(|(key, value)| (key.clone(), value.to_string()))
-                .collect();
-            let study = Study::parse(text, &set, &|_| Err("no file".to_owned()));
-            let study = study.unwrap_or_else(|error| panic!("{name}, {choice}: {error:?}"));
-            let sides = choice_value("sides")
-                .unwrap_or(&step["sides"])
-                .as_array()
-                .expect("sides");
-            // The reader must be able to pass each name to `--set policy=`.
-            let is_policy =
-                |side: &toml::Value| side.as_str().and_then(PolicyConfig::resolve).is_some();
-            assert!(
-                (1..=2).contains(&sides.len()) && sides.iter().all(is_policy),
-                "{name}: {sides:?}"
-            );
-            let cost_ns = Job::estimate(study.first()).cost_ns;
-            assert!(cost_ns < 300_000_000, "{name}, {choice}: {cost_ns} ns");
+        let choices = choices.as_array().expect("choices");
+        for choice in choices {
+            check_choice(step, choice, text);
         }
+
         assert_eq!(
             step.get("next").is_some(),
             step.get("conclusion").is_some(),
             "{name}"
         );
         if let Some(reveal) = step.get("reveal") {
-            let mut choices = choices.as_array().expect("choices").iter();
-            assert!(choices.any(|choice| choice["name"] == *reveal), "{reveal}");
+            assert!(
+                choices.iter().any(|choice| choice["name"] == *reveal),
+                "{reveal}"
+            );
         }
     }
+}
+
+/// Checks one choice of a step of the tour. `scenario` is the text of the step's scenario.
+fn check_choice(step: &toml::Value, choice: &toml::Value, scenario: &str) {
+    const MAX_COST_NS: u64 = 300_000_000;
+
+    let name = &step["scenario"];
+    let mut overrides = Vec::new();
+    if let Some(toml::Value::Table(set)) = choice.get("set") {
+        overrides.extend(
+            set.iter()
+                .map(|(key, value)| (key.clone(), value.to_string())),
+        );
+    }
+    let study = Study::parse(scenario, &overrides, &|_| Err("no file".to_owned()));
+    let study = study.unwrap_or_else(|error| panic!("{name}, {choice}: {error:?}"));
+
+    let sides = choice.get("sides").unwrap_or(&step["sides"]);
+    let sides = sides.as_array().expect("sides");
+    // The reader must be able to pass each name to `--set policy=`.
+    let is_policy = |side: &toml::Value| side.as_str().and_then(PolicyConfig::resolve).is_some();
+    assert!(
+        (1..=2).contains(&sides.len()) && sides.iter().all(is_policy),
+        "{name}: {sides:?}"
+    );
+
+    let cost_ns = Job::estimate(study.first()).cost_ns;
+    assert!(cost_ns < MAX_COST_NS, "{name}, {choice}: {cost_ns} ns");
 }
 
 #[test]
@@ -134,10 +149,12 @@ fn new_writes_a_valid_file_and_does_not_overwrite() {
     let sandbox = Sandbox::with_files(&[]);
     let new = "new --servers 40 --concurrency 12 --service-time 60ms --rate 4200/s";
     insta::assert_snapshot!("new_summary", sandbox.stdout(new));
+
     let study = Study::parse(&sandbox.read("fleet.toml"), &[], &|_| Err(String::new()));
     let study = study.expect("valid");
     assert!((study.first().arrivals_per_s() / study.first().capacity_per_s() - 0.525).abs() < 1e-9);
     insta::assert_snapshot!("new", sandbox.read("fleet.toml"));
+
     for (arguments, code) in [
         (new.to_owned(), 2),
         (format!("{new} --force"), 0),
@@ -163,6 +180,7 @@ fn new_reuses_its_copy_of_a_trace_but_never_replaces_another_file_of_that_name()
     let sandbox = Sandbox::with_files(&[]);
     sandbox.stdout("new a.toml --from trace-functions");
     sandbox.stdout("new b.toml --from trace-functions");
+
     sandbox.write(COPY, "mine");
     let command = "new a.toml --from trace-functions --force";
     sandbox.assert_rejects(command, "differs from the example's trace");

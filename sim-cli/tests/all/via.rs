@@ -1,9 +1,9 @@
 //! Tests of `lbsim sweep --via` and `lbsim work`. The worker runs in a directory without the inputs.
 
-use lbsim_runner::digest::digest;
 use lbsim_runner::sweep::identity::ENGINE;
 use serde_json::{Value, json};
 
+use crate::support::journal::forge;
 use crate::support::sandbox::{SILENT, SWEEP, Sandbox, assert_contains, run};
 
 const TRACE: &str = "time,status,latency_ms\n1800000000.0,200,5\n1800000000.1,200,5\n\
@@ -66,14 +66,6 @@ fn a_worker_needs_an_equal_copy_of_the_trace() {
 
     assert_eq!(sweep_via(&sandbox, trace, "cp ../a.csv .; work"), SILENT);
     assert!(sandbox.results("out") == sandbox.results("whole"));
-}
-
-/// Replaces the value at the JSON `pointer` in a line of a journal, and corrects the checksum.
-fn forge(line: &str, pointer: &str, value: Value) -> String {
-    let [key, _, mut run]: [Value; 3] = serde_json::from_str(line).expect("an entry");
-    *run.pointer_mut(pointer).expect(pointer) = value;
-    let checksum = digest(run.to_string().as_bytes());
-    format!("[{key},\"{checksum}\",{run}]\n")
 }
 
 #[test]

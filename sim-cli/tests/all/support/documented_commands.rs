@@ -61,46 +61,57 @@ fn steps(page: &str) -> Vec<Step<'_>> {
     let mut steps = Vec::new();
     for (index, part) in parts.iter().enumerate() {
         if index % 2 == 0 {
-            let cells = part.split('|').skip(1);
-            let commands = cells.filter_map(|cell| cell.strip_prefix(" `")?.strip_suffix("` "));
-            steps.extend(
-                commands
-                    .filter_map(lbsim_arguments)
-                    .map(|arguments| Step::Run {
-                        arguments,
-                        excerpt: None,
-                    }),
-            );
+            steps.extend(steps_in_tables(part));
         } else if let Some(block) = part.strip_prefix("console\n") {
             let excerpt = match parts[index + 1..] {
                 ["\n\n", next, ..] => next.strip_prefix("text\n"),
                 _ => None,
             };
-            let mut commands = block.lines().filter_map(|line| line.strip_prefix("$ "));
-            while let Some(command) = commands.next() {
-                if let ["cp", from, to] = command.split(' ').collect::<Vec<_>>()[..]
-                    && from.starts_with("data/")
-                {
-                    steps.push(Step::Copy { from, to });
-                }
-                let is_last = commands.clone().find_map(lbsim_arguments).is_none();
-                let excerpt = excerpt.filter(|_| is_last);
-                steps.extend(
-                    lbsim_arguments(command).map(|arguments| Step::Run { arguments, excerpt }),
-                );
-            }
-        } else if let Some((_, contents)) = part.split_once('\n')
-            && let Some(name) = contents
-                .lines()
-                .next()
-                .and_then(|line| line.strip_prefix("# "))
-            && name.contains('.')
-            && !name.contains(' ')
-        {
-            steps.push(Step::Save { name, contents });
+            steps.extend(steps_in_console(block, excerpt));
+        } else {
+            steps.extend(step_to_save(part));
         }
     }
     steps
+}
+
+/// Returns a step for each table cell in `prose` that consists of an `lbsim` command.
+fn steps_in_tables(prose: &str) -> impl Iterator<Item = Step<'_>> {
+    let cells = prose.split('|').skip(1);
+    let commands = cells.filter_map(|cell| cell.strip_prefix(" `")?.strip_suffix("` "));
+    commands
+        .filter_map(lbsim_arguments)
+        .map(|arguments| Step::Run {
+            arguments,
+            excerpt: None,
+        })
+}
+
+/// Returns the steps of a `console` block. The `excerpt` belongs to its last `lbsim` command.
+fn steps_in_console<'p>(block: &'p str, excerpt: Option<&'p str>) -> Vec<Step<'p>> {
+    let mut steps = Vec::new();
+    let mut commands = block.lines().filter_map(|line| line.strip_prefix("$ "));
+    while let Some(command) = commands.next() {
+        if let ["cp", from, to] = command.split(' ').collect::<Vec<_>>()[..]
+            && from.starts_with("data/")
+        {
+            steps.push(Step::Copy { from, to });
+        }
+        if let Some(arguments) = lbsim_arguments(command) {
+            let is_last = commands.clone().find_map(lbsim_arguments).is_none();
+            let excerpt = excerpt.filter(|_| is_last);
+            steps.push(Step::Run { arguments, excerpt });
+        }
+    }
+    steps
+}
+
+/// Returns the step that saves a code block, if the block starts with a comment that is a file name.
+fn step_to_save(block: &str) -> Option<Step<'_>> {
+    let (_language, contents) = block.split_once('\n')?;
+    let name = contents.lines().next()?.strip_prefix("# ")?;
+    let is_file_name = name.contains('.') && !name.contains(' ');
+    is_file_name.then_some(Step::Save { name, contents })
 }
 
 /// Replaces the lines of `excerpt` with those lines of `output` that are most similar to them in total,
@@ -218,6 +229,7 @@ fn assert_parses(path: &Path, arguments: &str) {
             sandbox.write(word, "");
         }
     }
+
     // An invalid argument is reported before the parser reaches `--help`.
     run(path, &sandbox, &format!("{arguments} --help"));
 }
@@ -239,6 +251,7 @@ pub fn follow(path: &Path, shorten: Shorten, excerpts: Excerpts) -> usize {
     let sandbox = Sandbox::with_files(&[]);
     let mut commands = 0;
     let mut refreshed = page.clone();
+
     for step in steps(&page) {
         match step {
             Step::Save { name, contents } => sandbox.write(name, contents),
@@ -304,6 +317,7 @@ fn find_shell_problem(line: &str) -> Option<&'static str> {
     {
         return None;
     }
+
     let mut open_quote = None;
     let mut previous = ' ';
     for character in line.chars() {

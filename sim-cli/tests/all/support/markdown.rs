@@ -1,5 +1,7 @@
-//! Writes Markdown blocks. Each block starts with an empty line, so that blocks can be
+//! Writes Markdown blocks, and reads tables. Each block starts with an empty line, so that blocks can be
 //! concatenated.
+
+use crate::support::sandbox::Row;
 
 /// Formats a heading of the given level.
 pub fn heading(level: usize, text: &str) -> String {
@@ -65,6 +67,25 @@ pub fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [Stri
         line(["---"; N]),
         body.collect::<String>()
     )
+}
+
+/// Returns the rows of each table on a page. A row has its cells under the texts of the table's header.
+pub fn read_tables(page: &str) -> Vec<Vec<Row>> {
+    let split_cells = |line: &str| -> Vec<String> {
+        let cells = line.trim_matches('|').split('|');
+        cells.map(|cell| cell.trim().to_owned()).collect()
+    };
+
+    let lines: Vec<&str> = page.lines().collect();
+    let mut tables = Vec::new();
+    for block in lines.split(|line| !line.starts_with('|')) {
+        if let [header, _separator, body @ ..] = block {
+            let columns = split_cells(header);
+            let to_row = |line: &&str| columns.iter().cloned().zip(split_cells(line)).collect();
+            tables.push(body.iter().map(to_row).collect());
+        }
+    }
+    tables
 }
 
 /// Formats a section that is collapsed until the reader opens it.

@@ -4,6 +4,7 @@
 pub mod chromium;
 pub mod command_cases;
 pub mod documented_commands;
+pub mod journal;
 pub mod markdown;
 pub mod reference_page;
 #[path = "../../../../xtask/tests/docs/repository.rs"]

@@ -55,40 +55,30 @@ pub fn faults() -> String {
 }
 
 pub fn metrics() -> String {
-    const AXES: KeyColumn = KeyColumn {
-        name: "<axis>",
-        meaning: "The value of each [axis](#axes) of a sweep.",
-    };
-    const METRICS: KeyColumn = KeyColumn {
-        name: "<metric>",
-        meaning: "One column per [metric](#metrics).",
-    };
     let metrics = list::metrics().into_iter().map(|metric| {
         let better = metric.better.unwrap_or_default();
         [&code(metric.name), metric.unit, better, metric.description].map(str::to_owned)
     });
+
     let mut page = heading(2, "Metrics") + &table(["Metric", "Unit", "Better", "Meaning"], metrics);
+
     page += &heading(2, "CSV columns");
-    let mut add_file =
-        |name, keys: &[&[KeyColumn]], suffixes: &[KeyColumn], parts: &[PartColumn]| {
-            let row = |name: &str, unit: &str, meaning: &str| {
-                [code(name), unit.to_owned(), meaning.to_owned()]
-            };
-            let keys = keys.concat();
-            let keys = keys.iter().map(|key| row(key.name, "", key.meaning));
-            let suffixes = suffixes.iter();
-            let suffixes =
-                suffixes.map(|key| row(&format!("<metric>{}", key.name), "", key.meaning));
-            let parts = parts
-                .iter()
-                .map(|part| row(part.name, part.unit, part.meaning));
-            page += &heading(3, &code(name));
-            page += &table(
-                ["Column", "Unit", "Meaning"],
-                keys.chain(suffixes).chain(parts),
-            );
-        };
-    add_file(
+    page + &summary_files() + &detail_files()
+}
+
+const AXES: KeyColumn = KeyColumn {
+    name: "<axis>",
+    meaning: "The value of each [axis](#axes) of a sweep.",
+};
+
+/// Formats the sections about the CSV files that have a row per point or per run.
+fn summary_files() -> String {
+    const METRICS: KeyColumn = KeyColumn {
+        name: "<metric>",
+        meaning: "One column per [metric](#metrics).",
+    };
+
+    let mut page = csv_file(
         "points.csv",
         &[
             &[POINT_KEY, AXES],
@@ -99,67 +89,74 @@ pub fn metrics() -> String {
         &[&POINT_SUFFIXES[..], &[CENSORED_SUFFIX]].concat(),
         &[],
     );
-    add_file(
+    page += &csv_file(
         "runs.csv",
         &[&[POINT_KEY, AXES], &SIZE_KEYS, &RUN_KEYS, &[METRICS]],
         &[CENSORED_SUFFIX],
         &[],
     );
-    add_file(
+    page += &csv_file(
         "cost.csv",
         &[&[POINT_KEY, AXES], &SIZE_KEYS, &DETAIL_KEYS, &COST_KEYS],
         &[],
         &[],
     );
-    add_file(
+    page += &csv_file(
         "paired.csv",
         &[&[POINT_KEY, AXES, BASELINE_KEY], &PAIRED_KEYS],
         &[&PAIRED_SUFFIXES[..], &[CENSORED_SUFFIX]].concat(),
         &[],
     );
-    add_file(
+    page += &csv_file(
         "quantiles.csv",
         &[&[POINT_KEY, AXES], &QUANTILE_KEYS],
         &[],
         &[],
     );
-    add_file(
-        "timeseries.csv",
-        &[&[POINT_KEY, AXES], &DETAIL_KEYS],
-        &[],
-        SERIES_COLUMNS,
-    );
-    add_file(
-        "events.csv",
-        &[&[POINT_KEY, AXES], &DETAIL_KEYS, &EVENT_KEYS],
-        &[],
-        EVENT_COLUMNS,
-    );
-    add_file(
-        "periods.csv",
-        &[&[POINT_KEY, AXES], &DETAIL_KEYS],
-        &[],
-        PERIOD_COLUMNS,
-    );
-    add_file(
-        "servers.csv",
-        &[&[POINT_KEY, AXES], &DETAIL_KEYS, &SERVER_NAME_KEYS],
-        &[],
-        SERVER_COLUMNS,
-    );
-    add_file(
-        "server_series.csv",
-        &[&[POINT_KEY, AXES], &DETAIL_KEYS],
-        &[],
-        SERVER_SERIES_COLUMNS,
-    );
-    add_file(
-        "nodes.csv",
-        &[&[POINT_KEY, AXES], &DETAIL_KEYS],
-        &[],
-        NODE_COLUMNS,
-    );
     page
+}
+
+/// Formats the sections about the CSV files that have several rows per run.
+fn detail_files() -> String {
+    let files: [(&str, &[KeyColumn], &[PartColumn]); 6] = [
+        ("timeseries.csv", &[], SERIES_COLUMNS),
+        ("events.csv", &EVENT_KEYS, EVENT_COLUMNS),
+        ("periods.csv", &[], PERIOD_COLUMNS),
+        ("servers.csv", &SERVER_NAME_KEYS, SERVER_COLUMNS),
+        ("server_series.csv", &[], SERVER_SERIES_COLUMNS),
+        ("nodes.csv", &[], NODE_COLUMNS),
+    ];
+
+    let mut page = String::new();
+    for (name, keys, parts) in files {
+        page += &csv_file(name, &[&[POINT_KEY, AXES], &DETAIL_KEYS, keys], &[], parts);
+    }
+    page
+}
+
+/// Formats the section about one CSV file. Its columns are the `keys`, the `suffixes` that follow the
+/// name of each metric, and the measured `parts`.
+fn csv_file(
+    name: &str,
+    keys: &[&[KeyColumn]],
+    suffixes: &[KeyColumn],
+    parts: &[PartColumn],
+) -> String {
+    let row =
+        |name: &str, unit: &str, meaning: &str| [code(name), unit.to_owned(), meaning.to_owned()];
+
+    let mut rows = Vec::new();
+    for key in keys.concat() {
+        rows.push(row(key.name, "", key.meaning));
+    }
+    for suffix in suffixes {
+        rows.push(row(&format!("<metric>{}", suffix.name), "", suffix.meaning));
+    }
+    for part in parts {
+        rows.push(row(part.name, part.unit, part.meaning));
+    }
+
+    heading(3, &code(name)) + &table(["Column", "Unit", "Meaning"], rows.into_iter())
 }
 
 pub fn policies() -> String {
@@ -181,6 +178,7 @@ pub fn policies() -> String {
             page += &paragraph(&format!("{}:", list::Paper::DEVIATIONS_HEADING));
             page += &paragraph(&format!("- {}", paper.deviations.join("\n- ")));
         }
+
         let parameters = algorithm.parameters.iter().map(|key| match key.path {
             CAPACITY_GATE => Key {
                 description: "See [capacity gate](#capacity-gate).",
@@ -220,6 +218,7 @@ fn presets_and_sources(proxy: Option<&Policy>, presets: &[&Policy]) -> String {
             note,
         ]
     };
+
     let mut sources = String::new();
     for policy in proxy.iter().chain(presets) {
         for settings in policy.settings.chunk_by(|a, b| a.applies == b.applies) {
@@ -240,6 +239,7 @@ fn presets_and_sources(proxy: Option<&Policy>, presets: &[&Policy]) -> String {
             sources += &table(["Key", "Value", "Since version", "Source"], rows);
         }
     }
+
     table(
         ["Preset", "Models", "Algorithm", "Note"],
         presets.iter().map(row),
@@ -279,23 +279,16 @@ pub fn scenario() -> String {
         keys.iter()
             .filter(|key| !sections.contains(&section_of(key))),
     );
+
     for section in sections {
         let table_key = keys.iter().find(|key| key.path == section);
         let header = table_key.and_then(Key::header);
         page += &heading(2, &code(&header.unwrap_or_else(|| format!("[{section}]"))));
         if let Some(key) = table_key {
             page += &paragraph(key.description);
-            let facts = [("Values", key.values()), ("Default", default(key))];
-            let facts = facts.iter().filter(|(_, text)| !text.is_empty());
-            let facts: Vec<String> = facts
-                .map(|(label, text)| format!("{label}: {text}."))
-                .collect();
-            page += &paragraph(&if key.required {
-                "Required.".to_owned()
-            } else {
-                facts.join(" ")
-            });
+            page += &paragraph(&describe_values(key));
         }
+
         let inside = keys.iter().filter_map(|key| key.relative_to(section));
         let inside: Vec<Key> = inside
             .map(|key| key.relative_to("N").unwrap_or(key))
@@ -303,6 +296,21 @@ pub fn scenario() -> String {
         page += &key_table(inside.iter());
     }
     page
+}
+
+/// Describes the values and the default of a key, or says that the key is required.
+fn describe_values(key: &Key) -> String {
+    if key.required {
+        return "Required.".to_owned();
+    }
+
+    let mut sentences = Vec::new();
+    for (label, text) in [("Values", key.values()), ("Default", default(key))] {
+        if !text.is_empty() {
+            sentences.push(format!("{label}: {text}."));
+        }
+    }
+    sentences.join(" ")
 }
 
 pub fn sweep() -> String {
