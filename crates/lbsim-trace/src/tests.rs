@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::io::Write;
 
 use proptest::prelude::*;
+use proptest::sample::Index;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use super::*;
@@ -34,6 +35,7 @@ fn detected() -> TraceConfig {
     }
 }
 
+/// The result of reading a trace.
 struct Read {
     /// Arrival times.
     times: Vec<Nanos>,
@@ -42,11 +44,17 @@ struct Read {
     skipped: Option<SkippedLines>,
 }
 
-/// Reads up to `limit` requests, or up to the first error.
-fn read(bytes: &[u8], config: &TraceConfig, limit: usize) -> Read {
+fn write_temporary_file(bytes: &[u8]) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
     file.write_all(bytes).expect("written");
+    file
+}
+
+/// Reads up to `limit` requests, or up to the first error.
+fn read(bytes: &[u8], config: &TraceConfig, limit: usize) -> Read {
+    let file = write_temporary_file(bytes);
     let traces = Traces::new(open);
+
     let mut times = Vec::new();
     let done = traces.open(file.path(), config).and_then(|mut trace| {
         while times.len() < limit
@@ -56,6 +64,7 @@ fn read(bytes: &[u8], config: &TraceConfig, limit: usize) -> Read {
         }
         Ok(())
     });
+
     let summary = traces.summarize(file.path(), config);
     Read {
         times,
@@ -117,37 +126,44 @@ fn bad_lines_are_reported_and_skipped() {
             "shop.csv:2: the line is longer than 1 MiB",
         ),
     ] {
-        let text = format!("at,work,user\n{rows}");
-        let Read {
-            times,
-            error,
-            skipped,
-        } = read(text.as_bytes(), &csv(), usize::MAX);
-        let skipped = skipped.expect(rows);
-        assert_eq!(
-            (times.len(), error, skipped.bad_count()),
-            (good, None, 1),
-            "{rows}"
-        );
-        let BadLines {
-            reason, first_line, ..
-        } = &skipped.bad_lines[0];
-        assert!(
-            format!("shop.csv:{first_line}: {reason}").contains(message),
-            "{skipped:?}"
-        );
-        let strict = TraceConfig {
-            bad_lines_max: 0.01,
-            ..csv()
-        };
-        let error = read(text.as_bytes(), &strict, usize::MAX)
-            .error
-            .expect("too many bad lines");
-        assert!(
-            error.contains(message) && error.contains("bad_lines_max"),
-            "{error}"
-        );
+        assert_one_bad_line(rows, good, message);
     }
+}
+
+/// Asserts that the `rows` of a CSV file have `good` requests, and one bad line with this `message`.
+fn assert_one_bad_line(rows: &str, good: usize, message: &str) {
+    let text = format!("at,work,user\n{rows}");
+
+    let Read {
+        times,
+        error,
+        skipped,
+    } = read(text.as_bytes(), &csv(), usize::MAX);
+    let skipped = skipped.expect(rows);
+    assert_eq!(
+        (times.len(), error, skipped.bad_count()),
+        (good, None, 1),
+        "{rows}"
+    );
+    let BadLines {
+        reason, first_line, ..
+    } = &skipped.bad_lines[0];
+    assert!(
+        format!("shop.csv:{first_line}: {reason}").contains(message),
+        "{skipped:?}"
+    );
+
+    let strict = TraceConfig {
+        bad_lines_max: 0.01,
+        ..csv()
+    };
+    let error = read(text.as_bytes(), &strict, usize::MAX)
+        .error
+        .expect("too many bad lines");
+    assert!(
+        error.contains(message) && error.contains("bad_lines_max"),
+        "{error}"
+    );
 }
 
 /// Two ordered logs in one file, as from `cat a b`.
@@ -165,11 +181,13 @@ fn joined_logs_are_replayed_in_order_of_time() {
             (requests, 2 * requests, None)
         );
         assert!(joined.times.is_sorted(), "{log}: {:?}", joined.times);
+
         let skipped = joined.skipped.expect(log);
         assert_eq!(
             (skipped.lines, skipped.skipped_count()),
             (2 * requests as u64, 0)
         );
+
         // Whole-second timestamps are spread differently in the second copy.
         let mut times = joined.times;
         times.dedup();
@@ -179,6 +197,7 @@ fn joined_logs_are_replayed_in_order_of_time() {
             if is_spread { 2 * requests } else { requests },
             "{log}"
         );
+
         config.window_ns = Some((0, 2 * SECOND));
         assert_eq!(
             read(log.repeat(2).as_bytes(), &config, 99).times.len() % 2,
@@ -198,11 +217,12 @@ fn a_sorted_table_is_streamed() {
             let time = if step < 0.25 { time.floor() } else { time };
             writeln!(text, "{time},{}", index % 7 * 900).expect("memory");
         }
-        let mut file = tempfile::NamedTempFile::new().expect("a file");
-        file.write_all(text.as_bytes()).expect("written");
+
+        let file = write_temporary_file(text.as_bytes());
         let traces = Traces::new(open);
         let scan = traces.scan(&traces.file(file.path(), detected()));
         assert!(scan.expect("readable").sorted.is_none(), "{header}");
+
         let mut times = read(text.as_bytes(), &detected(), usize::MAX).times;
         times.dedup();
         assert_eq!(times.len(), 100, "{header}");
@@ -212,18 +232,17 @@ fn a_sorted_table_is_streamed() {
 /// A line that is out of order counts as bad if the file is already being streamed.
 #[test]
 fn late_lines_of_a_stream_are_reported() {
-    let mut file = tempfile::NamedTempFile::new().expect("a file");
-    file.write_all(b"at,work,user\n2.0,1,a\n1,1,a\n3,1,a\n")
-        .expect("written");
-    let path = file.path().to_owned();
+    let temporary = write_temporary_file(b"at,work,user\n2.0,1,a\n1,1,a\n3,1,a\n");
     let file = TraceFile {
         open,
-        path,
+        path: temporary.path().to_owned(),
         config: csv(),
     };
+
     let mut requests = Requests::new(&file, None).expect("a trace");
     let next = || requests.next().expect("readable");
     assert_eq!(std::iter::from_fn(next).count(), 2);
+
     let Requests::Streamed { reader, .. } = requests else {
         panic!("it is not sorted in memory");
     };
@@ -280,6 +299,7 @@ fn a_trace_without_requests_is_an_error() {
             assert!(times.is_empty() && error.is_some(), "{text}");
         }
     }
+
     let all = "at,work,user\n".to_owned() + &"0.0,1,a\n".repeat(1_010);
     let error = read(all.as_bytes(), &csv(), usize::MAX)
         .error
@@ -289,9 +309,7 @@ fn a_trace_without_requests_is_an_error() {
 
 #[test]
 fn the_rate_of_a_trace_is_measured() {
-    let mut file = tempfile::NamedTempFile::new().expect("a file");
-    file.write_all(b"at,work,user\n1.0,1,a\n2,1,a\n3,1,a\n")
-        .expect("written");
+    let file = write_temporary_file(b"at,work,user\n1.0,1,a\n2,1,a\n3,1,a\n");
     let rate =
         |config: &TraceConfig, end_s| Traces::new(open).rate(file.path(), config, end_s * SECOND);
     let fast = TraceConfig {
@@ -299,6 +317,7 @@ fn the_rate_of_a_trace_is_measured() {
         scale_rate: 10.0,
         ..csv()
     };
+
     assert_eq!(rate(&csv(), 2), Ok(1.0));
     assert_eq!(rate(&csv(), 100), Ok(1.0));
     let measured = rate(&fast, 100).expect("readable");
@@ -317,6 +336,7 @@ fn unusable_files_are_rejected() {
         .error
         .expect("refused");
     assert!(error.contains("11 of the 11 lines"), "{error}");
+
     let window = TraceConfig {
         window_ns: Some((SECOND, 2 * SECOND)),
         ..csv()
@@ -336,6 +356,7 @@ fn unusable_files_are_rejected() {
         let error = read(text.as_bytes(), &config, 1).error.expect(message);
         assert!(error.starts_with(message), "{error}");
     }
+
     let file = Traces::new(open).open(Path::new("no/such/file"), &csv());
     assert!(
         file.err()
@@ -362,11 +383,14 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
     );
     let skipped = endless.skipped.expect("readable");
     assert_eq!(skipped.bad_count(), 1, "only the first pass counts");
-    (config.window_ns, config.scale_rate) = (Some((SECOND, 4 * SECOND)), 1.0);
+
+    config.window_ns = Some((SECOND, 4 * SECOND));
+    config.scale_rate = 1.0;
     assert_eq!(
         read(text, &config, 5).times,
         [0, 2, 3, 5, 6].map(|s| s * SECOND)
     );
+
     // A window ends with the file at the latest, whether that is sorted or not.
     for (text, to_s, third_s) in [
         ("0.0\n1\n", 100, 2),
@@ -381,6 +405,7 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
         let times = read(format!("t_s\n{text}").as_bytes(), &config, 3).times;
         assert_eq!(times, [0, SECOND, third_s * SECOND], "{text}");
     }
+
     let single = read(
         b"at,work,user\n5,1,a\n",
         &TraceConfig {
@@ -395,6 +420,7 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
             .expect("no length")
             .contains("too short to repeat")
     );
+
     let calls = b"end_s,duration_s\n4.5,3\n3.5,1\n";
     let sorted = TraceConfig {
         repeat: true,
@@ -419,6 +445,7 @@ fn compressed_files_are_read() {
     let first = "at,work,user\n".to_owned() + &(0..40_000).map(row).collect::<String>();
     let second: String = (40_000..50_000).map(row).collect();
     let bytes = [gzip(first.as_bytes()), gzip(second.as_bytes())].concat();
+
     let result = read(&bytes, &csv(), usize::MAX);
     assert_eq!((result.times.len(), result.error), (50_000, None));
     let error = read(&bytes[..bytes.len() / 2], &csv(), usize::MAX).error;
@@ -442,6 +469,47 @@ const PIECES: [&str; 13] = [
     ",,,,,,\r\n",
 ];
 
+/// Generates a part of a file, which is usually one of the [`PIECES`], and otherwise random bytes.
+fn piece() -> impl Strategy<Value = Vec<u8>> {
+    let known = proptest::sample::select(&PIECES[..]).prop_map(|text| text.as_bytes().to_vec());
+    let random = proptest::collection::vec(any::<u8>(), 0..40);
+    prop_oneof![4 => known, 1 => random]
+}
+
+/// Joins the pieces of a file. `damage` is the position and the new value of a corrupted byte.
+fn assemble_file(pieces: &[Vec<u8>], is_compressed: bool, damage: Option<(Index, u8)>) -> Vec<u8> {
+    let plain = pieces.concat();
+    let mut bytes = if is_compressed { gzip(&plain) } else { plain };
+    if let Some((index, byte)) = damage
+        && !bytes.is_empty()
+    {
+        let index = index.index(bytes.len());
+        bytes[index] = byte;
+    }
+    bytes
+}
+
+/// Checks that the requests of a file are in order, and that each line is either replayed or counted.
+fn check_reader(bytes: &[u8], config: &TraceConfig) -> Result<(), TestCaseError> {
+    const LIMIT: usize = 200;
+
+    let read = read(bytes, config, LIMIT);
+    prop_assert!(read.times.is_sorted(), "{:?}", read.times);
+
+    let is_one_pass = !config.repeat && config.window_ns.is_none();
+    let has_reached_end = read.error.is_none() && read.times.len() < LIMIT;
+    if is_one_pass
+        && has_reached_end
+        && let Some(skipped) = read.skipped
+    {
+        prop_assert_eq!(
+            skipped.lines,
+            read.times.len() as u64 + skipped.skipped_count()
+        );
+    }
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
@@ -449,29 +517,16 @@ proptest! {
     /// inputs are random fragments and bytes, optionally compressed and corrupted.
     #[test]
     fn no_bytes_make_a_reader_panic(
-        pieces in proptest::collection::vec(prop_oneof![
-            4 => proptest::sample::select(&PIECES[..]).prop_map(|text| text.as_bytes().to_vec()),
-            1 => proptest::collection::vec(any::<u8>(), 0..40),
-        ], 0..12),
+        pieces in proptest::collection::vec(piece(), 0..12),
         is_compressed in any::<bool>(),
-        damage in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
+        damage in proptest::option::of((any::<Index>(), any::<u8>())),
         is_stated in any::<bool>(),
-        window in any::<bool>(),
+        has_window in any::<bool>(),
         repeat in any::<bool>(),
     ) {
-        let plain = pieces.concat();
-        let mut bytes = if is_compressed { gzip(&plain) } else { plain };
-        if let Some((index, byte)) = damage && !bytes.is_empty() {
-            let index = index.index(bytes.len());
-            bytes[index] = byte;
-        }
         let mut config = if is_stated { csv() } else { detected() };
-        config.window_ns = window.then_some((0, 5 * SECOND));
+        config.window_ns = has_window.then_some((0, 5 * SECOND));
         config.repeat = repeat;
-        let read = read(&bytes, &config, 200);
-        prop_assert!(read.times.is_sorted(), "{:?}", read.times);
-        if !repeat && !window && read.error.is_none() && read.times.len() < 200 && let Some(skipped) = read.skipped {
-            prop_assert_eq!(skipped.lines, read.times.len() as u64 + skipped.skipped_count());
-        }
+        check_reader(&assemble_file(&pieces, is_compressed, damage), &config)?;
     }
 }
