@@ -212,6 +212,7 @@ fn check_calls(calls: &[Call], uses_response_load: bool, seed: u64) -> Client {
     let Client {
         balancer, rng, now, ..
     } = &mut client;
+
     for call in calls {
         match *call {
             Call::Insert(key, weight) => {
@@ -256,6 +257,7 @@ fn check_calls(calls: &[Call], uses_response_load: bool, seed: u64) -> Client {
             Call::Advance(step) => *now = now.saturating_add(step),
             Call::SetClock(time) => *now = time,
         }
+
         assert_eq!(balancer.len(), in_flight.len());
         assert_eq!(balancer.is_empty(), in_flight.is_empty());
         assert!(balancer.keys().eq(in_flight.keys()));
@@ -267,6 +269,7 @@ fn check_calls(calls: &[Call], uses_response_load: bool, seed: u64) -> Client {
             assert_eq!(balancer.in_flight(&key), in_flight.get(&key).copied());
         }
     }
+
     for (_, ticket) in tickets {
         balancer.finish(ticket, *now, Outcome::Success);
     }
@@ -419,6 +422,7 @@ fn a_very_fast_first_response_does_not_build_queues() {
                 .balancer
                 .finish(ticket, first_latency, Outcome::Success);
         }
+
         let mut free_at = [[Duration::ZERO; 4]; 16];
         let mut latencies = Vec::new();
         for number in 0..8_000 {
@@ -434,9 +438,11 @@ fn a_very_fast_first_response_does_not_build_queues() {
             client.endings.insert(ending, (ticket, Outcome::Success));
             latencies.push(worker.saturating_sub(now));
         }
+
         latencies.sort_unstable();
         latencies[latencies.len() * 99 / 100]
     };
+
     let usual = measure_p99(LATENCY);
     let after_check = measure_p99(LATENCY / 200);
     assert!(after_check < usual * 3 / 2, "{after_check:?}, {usual:?}");

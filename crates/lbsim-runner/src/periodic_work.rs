@@ -178,6 +178,7 @@ mod tests {
                 servers = [{{ count = 40, concurrency = 4, service_time.constant.mean = '1ms' }}]"
             );
             let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect(keys);
+
             let run = PeriodicWork::estimate(&scenario);
             let total = PeriodicWork::total_if_slow([run], 1);
             let counts =

@@ -22,6 +22,7 @@ fn errors_have_their_position_and_their_fix() {
         include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/errors.toml")),
         "case",
     );
+
     let mut failures = Vec::new();
     for case in cases {
         let files: Vec<(&str, &str)> = case
@@ -32,6 +33,7 @@ fn errors_have_their_position_and_their_fix() {
         let command = format!("{} --json", case.command);
         let (code, output, _) = Sandbox::with_files(&files).lbsim(&command);
         let document: Value = serde_json::from_str(&output).expect(&command);
+
         let error = &document["errors"][0];
         let has_fix = match (error["fix"].as_str(), &case.fix) {
             (Some(fix), Some(expected)) => fix.contains(expected),

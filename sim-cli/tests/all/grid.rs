@@ -269,6 +269,7 @@ fn each_mistake_gets_a_way_forward() {
     let sandbox = sandbox();
     std::fs::create_dir(sandbox.path("empty")).expect("made");
     sandbox.run_quietly("run small.toml --policy random --out one");
+
     for (arguments, message) in [
         ("run small.toml --balancers 1,4", "use `lbsim sweep`"),
         ("run small.toml --traffic 1x,2x", "--rate"),

@@ -33,6 +33,7 @@ fn unwritable_output_streams_are_handled() {
     let trace = "arrivals.trace = { file = \"trace.csv\", loop = true }\n";
     sandbox.write("b.toml", &[FLEET, trace].concat());
     sandbox.write("trace.csv", "t_us\n0\n"); // It is too short to repeat, so all runs fail.
+
     for (arguments, code) in [
         ("check nowhere.toml", 2),
         ("check b.toml --set nodes.count=0", 2),
@@ -47,6 +48,7 @@ fn unwritable_output_streams_are_handled() {
         assert_eq!(status.expect("started").code(), Some(code), "{arguments}");
     }
     assert!(sandbox.path("out/runs.csv").exists() && sandbox.path("out/points.csv").exists());
+
     for arguments in ["--help", "--version", "run --help", "list keys"] {
         let output = sandbox
             .command(arguments)

@@ -104,12 +104,14 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     });
     assert_eq!(first.len(), 10);
     assert!(first == second, "the files differ");
+
     let manifest: Value = serde_json::from_str(&sandbox.read("out/manifest.json")).expect("JSON");
     assert_eq!(manifest["inputs"]["scenario"], SMALL);
     assert_eq!(
         manifest["inputs"]["changes"][0]["values"][0]["overrides"],
         serde_json::json!([["nodes.count", "3"]])
     );
+
     // The latency log has as many requests as the first row of the table.
     let log = fs::read_to_string(out.join("latency.hlog")).expect("text");
     let line = log
@@ -126,6 +128,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     let histogram: Histogram<u64> = Deserializer::new()
         .deserialize(&mut &bytes[..])
         .expect("a histogram");
+
     let mut runs = csv::Reader::from_path(out.join("runs.csv")).expect("readable");
     let row: BTreeMap<String, String> = runs.deserialize().next().expect("a row").expect("valid");
     assert_eq!(row["ok"], histogram.len().to_string());

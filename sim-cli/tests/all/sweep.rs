@@ -102,6 +102,7 @@ fn tables_agree_with_each_other() {
     let points = table("points.csv");
     let paired = table("paired.csv");
     assert_eq!((runs.len(), points.len(), paired.len()), (18, 6, 4));
+
     let number = |text: &str| -> f64 { text.parse().unwrap_or_else(|_| panic!("`{text}`")) };
     let mean = |point: &str| {
         let point_runs = runs.iter().filter(|run| run["point"] == point);
@@ -110,6 +111,7 @@ fn tables_agree_with_each_other() {
             .sum::<f64>()
             / 3.0
     };
+
     for row in &paired {
         let difference = mean(&row["point"]) - mean(&row["baseline_point"]);
         assert!((difference - number(&row["latency_ms_mean_diff"])).abs() < 1e-9);
@@ -117,6 +119,7 @@ fn tables_agree_with_each_other() {
         assert_eq!(points[baseline]["policy"], "random");
         assert_eq!(points[baseline]["heartbeat"], points[point]["heartbeat"]);
     }
+
     for row in &points {
         let mean = mean(&row["point"]);
         assert!((mean - number(&row["latency_ms_mean"])).abs() < 1e-9);

@@ -264,6 +264,7 @@ fn a_fault_that_ends_a_violation_does_not_excuse_it() {
         let fault = format!("at = '{at}', add.count = 4");
         let point = simulate_fault(&fault, &format!("{fleet}; {more}"));
         let result = point.judge();
+
         assert!(point.misses_slo_without_incident(), "{at} {more}");
         assert_eq!(result.verdict, Some(expected), "{at} {more}");
         assert_eq!(

@@ -54,6 +54,7 @@ fn every_format_yields_the_same_requests() {
         ("JSON", MILLISECOND, false),
         ("JSON", MICROSECOND, false),
     ];
+
     for (Sample { title, lines }, (name, resolution_ns, has_server)) in
         samples().iter().zip(formats)
     {
@@ -67,6 +68,7 @@ fn every_format_yields_the_same_requests() {
             "{title}"
         );
         assert_eq!(lines.lines().count(), REQUESTS.len());
+
         for (line, (start_ms, took_ms, is_success, server)) in lines.lines().zip(REQUESTS) {
             let entry = parse(&log, line);
             let took_ns = entry.took_ns.expect("it has one");
@@ -76,6 +78,7 @@ fn every_format_yields_the_same_requests() {
                 took_ms / 2,
                 "{title}: {entry:?}"
             );
+
             let before_ns = if log.stamp == Stamp::End {
                 took_ns.cast_signed()
             } else {
@@ -84,6 +87,7 @@ fn every_format_yields_the_same_requests() {
             let off_ns = entry.stamp_ns - before_ns - (TEN_MS + start_ms) * 1_000_000;
             let slack_ns = (resolution_ns + 2 * MILLISECOND).cast_signed();
             assert!(off_ns.abs() <= slack_ns, "{title}: {off_ns} ns, {entry:?}");
+
             assert_eq!(entry.is_success(), is_success, "{title}: {entry:?}");
             let is_server = entry
                 .text(Part::Server)

@@ -28,6 +28,7 @@ fn every_command_knows_the_policy() {
         "name = \"own\"\nbase = \"base.toml\"\nreplications = 3\n\
          axes.policy = [\"memory\", { memory = { samples = 3 } }, \"random\"]\n",
     );
+
     for (arguments, expected) in [
         (
             "list policies memory --json",

@@ -72,6 +72,7 @@ impl Browser {
             .stderr(Stdio::null())
             .spawn()
             .expect("chromium");
+
         let requests = child.stdin.take().expect("piped");
         let responses = BufReader::new(child.stdout.take().expect("piped"));
         let session = Value::Null;
@@ -84,6 +85,7 @@ impl Browser {
             last_id: 0,
             console: vec![],
         };
+
         let targets = browser.call("Target.getTargets", json!({}));
         let all = targets["targetInfos"].as_array().expect("targets");
         let page = all
@@ -92,6 +94,7 @@ impl Browser {
             .expect("a page");
         let attach = json!({ "targetId": page["targetId"], "flatten": true });
         browser.session = browser.call("Target.attachToTarget", attach)["sessionId"].take();
+
         browser.call("Runtime.enable", json!({}));
         browser.call("Log.enable", json!({}));
         browser
@@ -105,6 +108,7 @@ impl Browser {
             request["sessionId"] = self.session.clone();
         }
         write!(self.requests, "{request}\0").expect("the browser runs");
+
         loop {
             let mut bytes = Vec::new();
             self.responses
@@ -120,6 +124,7 @@ impl Browser {
                 );
                 return response["result"].take();
             }
+
             let params = response["params"].take();
             match response["method"].as_str() {
                 Some("Runtime.exceptionThrown" | "Runtime.consoleAPICalled") => {
