@@ -39,7 +39,7 @@ INPUTS = [
     "notebooks/charts.py",
     "notebooks/colors.toml",
     "notebooks/results.py",
-    "data/oracles/stale_*.csv",
+    "validation/theory/*/stale_*.csv",
     "data/results/*/*.csv",
     "data/results/*/*.svg",
     "data/fleets/*.csv",

@@ -3,8 +3,6 @@
 //! - The `bench-harness` binary and the Criterion benchmarks measure the speed of the engine on the
 //!   scenarios in [`bench_workload`].
 //! - [`stopwatch`] times the core systems of the engine for both.
-//! - [`validate`] compares the simulator with known results, for `bench-harness selftest`.
 
 pub mod bench_workload;
 pub mod stopwatch;
-pub mod validate;

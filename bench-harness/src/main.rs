@@ -1,4 +1,4 @@
-//! The `bench-harness` binary: measures the speed and accuracy of the engine.
+//! The `bench-harness` binary: measures the speed of the engine.
 
 mod cpu_time;
 mod criterion;
@@ -6,14 +6,13 @@ mod grid;
 mod instructions;
 mod measure;
 mod scale;
-mod selftest;
 mod speed;
 
 use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Measures the speed and accuracy of the lbsim engine.
+/// Measures the speed of the lbsim engine.
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 enum Command {
@@ -25,8 +24,6 @@ enum Command {
     Criterion(criterion::CriterionArgs),
     /// Compare instructions per request with the recorded ones; exit 1 if they rose, 77 if skipped
     Instructions(instructions::InstructionsArgs),
-    /// Check the simulator against queueing theory and published results; exit 1 if it disagrees. This takes about 20 CPU-minutes
-    Selftest(selftest::SelftestArgs),
 }
 
 /// Any error that ends a command.
@@ -41,7 +38,6 @@ fn main() -> ExitCode {
         Command::Speed(args) => speed::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Criterion(args) => criterion::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Instructions(args) => instructions::run(&args),
-        Command::Selftest(args) => selftest::run(&args),
     };
     result.unwrap_or_else(|error| {
         eprintln!("error: {error}");

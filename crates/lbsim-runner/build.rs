@@ -19,7 +19,7 @@ const TEST_NAMES: [&str; 2] = ["tests", "reference_engine"];
 const FILES: [&str; 3] = ["fleet.toml", "examples.toml", "tour.toml"];
 /// Directories in `data/` whose files are embedded. To keep the download small, the WebAssembly
 /// build embeds only the scenarios and the files that they name, so `scenarios` must come first.
-const DIRECTORIES: [&str; 4] = ["scenarios", "traces", "oracles", "sweeps"];
+const DIRECTORIES: [&str; 3] = ["scenarios", "traces", "sweeps"];
 /// The extensions of the files that are embedded or hashed. Other files in the same directories are
 /// documentation, scripts, or the leftovers of other programs, such as `lib.rs~` and `Thumbs.db`.
 const EXTENSIONS: [&str; 4] = ["rs", "toml", "csv", "log"];

@@ -1,14 +1,13 @@
-//! Keeps the documented accuracy equal to what the tests simulate. The tests of `sim-cli` and of the
-//! testbed include this file too.
+//! Keeps the documented accuracy equal to what the tests simulate.
 
 use std::fs;
 use std::sync::Mutex;
 
-use super::ROOT;
-use super::scope::{is_complete, is_update};
+use crate::ROOT;
+use crate::scope::{is_complete, is_update};
 
 /// The page that describes every experiment, with the generated tables.
-pub const RECORD: &str = "data/calibration/RESULTS.md";
+pub const RECORD: &str = "validation/RESULTS.md";
 /// The page that draws the conclusions from [`RECORD`].
 pub const SUMMARY: &str = "docs/explanation/accuracy.md";
 

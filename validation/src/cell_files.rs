@@ -1,7 +1,8 @@
-//! Reads the files of `data/calibration` whose runs combine a cell with a test.
+//! Reads the files in `validation/experiments`.
 //!
-//! The scenario of a run is the file's `scenario` with three lists of overrides: the `lbsim` of the
-//! cell's proxy in `[usual]`, the `lbsim` of the cell, and the entry in `[tests]`.
+//! If a run combines a cell with a test, its scenario is the file's `scenario` with three lists of
+//! overrides: the `lbsim` of the cell's proxy in `[usual]`, the `lbsim` of the cell, and the entry in
+//! `[tests]`.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -24,18 +25,18 @@ pub fn tolerance(simulated_percent: f64) -> f64 {
     ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * simulated_percent.abs()
 }
 
-/// Returns the path of a file in `data/calibration`.
+/// Returns the path of a file in `validation/experiments`.
 pub fn locate(name: &str) -> PathBuf {
-    Path::new(ROOT).join("data/calibration").join(name)
+    Path::new(ROOT).join("validation/experiments").join(name)
 }
 
-/// Reads a TOML file in `data/calibration`.
+/// Reads a TOML file in `validation/experiments`.
 pub fn read_cells(name: &str) -> Table {
     let text = fs::read_to_string(locate(name)).expect(name);
     text.parse().expect(name)
 }
 
-/// Reads the rows of a CSV file in `data/calibration`.
+/// Reads the rows of a CSV file in `validation/experiments`.
 pub fn read_rows<T: DeserializeOwned>(name: &str) -> Vec<T> {
     let reader = csv::Reader::from_path(locate(name)).expect(name);
     let rows = reader.into_deserialize();
@@ -75,10 +76,15 @@ pub fn find_wrong_mark(case: &str, agrees: bool, is_marked: bool) -> Option<Stri
     }
 }
 
-#[test]
-fn exactly_the_cases_that_disagree_must_be_marked() {
-    for agrees in [true, false] {
-        assert!(find_wrong_mark("case", agrees, agrees).is_some());
-        assert!(find_wrong_mark("case", agrees, !agrees).is_none());
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exactly_the_cases_that_disagree_must_be_marked() {
+        for agrees in [true, false] {
+            assert!(find_wrong_mark("case", agrees, agrees).is_some());
+            assert!(find_wrong_mark("case", agrees, !agrees).is_none());
+        }
     }
 }

@@ -128,10 +128,10 @@ fn check_recording(
     find_wrong_mark(&case, agrees, is_marked)
 }
 
-/// Checks the recordings in `NAME.csv`, whose cells are in `NAME.toml`.
-pub fn check_file(proxy: Option<&RealProxy>, name: &str) {
-    let file = read_cells(&format!("{name}.toml"));
-    let mut recordings: Vec<Recording> = read_rows(&format!("{name}.csv"));
+/// Checks the recordings in the directory `experiment` against lbsim, or against `proxy`.
+pub fn check_experiment(proxy: Option<&RealProxy>, experiment: &str) {
+    let file = read_cells(&format!("{experiment}/scenario.toml"));
+    let mut recordings: Vec<Recording> = read_rows(&format!("{experiment}/measured.csv"));
     let agreeing = recordings
         .iter()
         .filter(|recording| recording.otherwise.is_empty());
@@ -156,9 +156,14 @@ pub fn check_file(proxy: Option<&RealProxy>, name: &str) {
     assert!(problems.is_empty(), "{problems:#?}");
 }
 
-#[test]
-fn the_tolerance_widens_if_runs_vary() {
-    let tolerance = |runs: [f64; 3]| Expectation::from_runs(&runs).tolerance();
-    assert!((tolerance([9.5, 10.0, 10.5]) - 2.0).abs() < 1e-9);
-    assert!((tolerance([9.0, 10.0, 11.0]) - 3.0).abs() < 1e-9);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tolerance_widens_if_runs_vary() {
+        let tolerance = |runs: [f64; 3]| Expectation::from_runs(&runs).tolerance();
+        assert!((tolerance([9.5, 10.0, 10.5]) - 2.0).abs() < 1e-9);
+        assert!((tolerance([9.0, 10.0, 11.0]) - 3.0).abs() < 1e-9);
+    }
 }

@@ -1,16 +1,16 @@
 //! Compares lbsim with measurements of real proxies.
 //!
-//! The runs recorded in `data/calibration` are replayed with the same arrivals and service times. A
-//! **cell** is one proxy with one configuration.
+//! The runs of the experiments `latency_and_failures` and `failure_tests` are replayed with the same
+//! arrivals and service times. A **cell** is one proxy with one configuration.
 //!
-//! By default only the cells listed under `quick` in `cells.toml` run. They are the most sensitive
+//! By default only the cells listed under `quick` in the scenario file run. They are the most sensitive
 //! to a modeling error: HAProxy's order of weighted servers (6% of the mean latency), its uneven
 //! hash ring (5%), its attempts on a crashed server under `leastconn` (40%), Envoy's deadlines with
 //! slow start (10%), and the timing of Envoy's outlier detection. They also cover Envoy's retries,
 //! its panic mode and other failures.
 //!
 //! `LBSIM_COMPLETE=1` runs all cells. `cargo xtask calibrate haproxy` runs the installed proxy
-//! in place of lbsim, to check or renew the recordings. The testbed includes this file for that.
+//! in place of lbsim, to check or renew the recordings.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -23,7 +23,7 @@ use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
-use sim_core::util::time::{MICROSECOND, Nanos, SECOND};
+use sim_core::util::time::{MICROSECOND, Nanos};
 
 use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table, simulates_all_runs};
 use crate::cell_files::{find_wrong_mark, read_cells, read_rows};
@@ -48,11 +48,10 @@ const MAX_FAILURE_RUNS: u32 = 16;
 /// The seeds with which a real proxy repeats a failure test.
 const REAL_FAILURE_SEEDS: [u64; 2] = [2, 3];
 
-/// One cell of a calibration file.
+/// One cell of a scenario file.
 #[derive(Clone, Copy)]
-#[allow(dead_code, reason = "only a `RealProxy` reads it")]
 pub struct Cell<'a> {
-    /// The whole calibration file.
+    /// The whole scenario file.
     pub file: &'a toml::Table,
     /// The cell's entry in the file.
     pub settings: &'a toml::Value,
@@ -71,11 +70,8 @@ pub struct RealProxy {
 /// A CSV row, by column name.
 type Row = BTreeMap<String, String>;
 
-static CELLS: LazyLock<toml::Table> = LazyLock::new(|| {
-    include_str!("../../../data/calibration/cells.toml")
-        .parse()
-        .expect("cells.toml is TOML")
-});
+static CELLS: LazyLock<toml::Table> =
+    LazyLock::new(|| read_cells("latency_and_failures/scenario.toml"));
 
 /// Generates the requests of the recorded runs. They used Python's `random.Random(seed)`, which is
 /// the Mersenne Twister MT19937.
@@ -132,7 +128,7 @@ impl TraceSource for Schedule {
     }
 }
 
-/// Parses the scenario of a calibration file, as [`parse_scenario`] does.
+/// Parses the scenario of a scenario file, as [`parse_scenario`] does.
 fn scenario(file: &toml::Table, settings: &[&toml::Value]) -> Scenario {
     parse_scenario(file["scenario"].as_str().expect("a text"), settings)
 }
@@ -196,13 +192,12 @@ fn mean(runs: Vec<Vec<f64>>) -> Vec<f64> {
 /// rows and the means that were measured now.
 fn replay_cells(
     proxy: Option<&RealProxy>,
-    text: &str,
+    file: &str,
     metrics: &[&str],
 ) -> Vec<(String, Vec<Row>, Vec<f64>)> {
     let quick = CELLS["quick"].as_array().expect("a list");
     let mut cells = BTreeMap::<_, Vec<Row>>::new();
-    for row in csv::Reader::from_reader(text.as_bytes()).deserialize() {
-        let row: Row = row.expect("a row");
+    for row in read_rows::<Row>(file) {
         let cell = (row["cell"].clone(), row["load"].clone());
         let name = format!("{} {}", cell.0, cell.1);
         let is_selected = match proxy {
@@ -227,8 +222,8 @@ fn replay_cells(
 /// Compares the latencies of the cells without a failure.
 pub fn check_latencies(proxy: Option<&RealProxy>) {
     let mut mismatches = Vec::new();
-    let text = include_str!("../../../data/calibration/steady.csv");
-    let cells = replay_cells(proxy, text, &LATENCIES.map(|(name, _)| name));
+    let file = "latency_and_failures/steady.csv";
+    let cells = replay_cells(proxy, file, &LATENCIES.map(|(name, _)| name));
     let mut deviations = Vec::new();
     for (cell, rows, measured) in &cells {
         let number = |name: &str| rows[0][name].parse::<f64>().expect(name);
@@ -281,8 +276,8 @@ pub fn check_failure_counts(proxy: Option<&RealProxy>) {
         "latency_ms_mean",
     ];
     let mut mismatches = Vec::new();
-    let text = include_str!("../../../data/calibration/failures.csv");
-    let cells = replay_cells(proxy, text, &metrics);
+    let file = "latency_and_failures/failures.csv";
+    let cells = replay_cells(proxy, file, &metrics);
     if simulates_all_runs() && proxy.is_none() {
         assert_quoted(&format!("all {} cases", cells.len()), &[RECORD, SUMMARY]);
     }
@@ -306,7 +301,7 @@ pub fn check_failure_counts(proxy: Option<&RealProxy>) {
     assert!(mismatches.is_empty(), "{mismatches:#?}");
 }
 
-/// One run of a real proxy, with the requests of seed 1: a row of `failure_tests.csv`.
+/// One run of a real proxy, with the requests of seed 1: a row of `failure_tests/measured.csv`.
 #[derive(Deserialize)]
 struct FailureTest {
     cell: String,
@@ -375,10 +370,10 @@ fn average(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
 
-/// Compares the error rates in `failure_tests.csv`, and checks the table of the known differences.
+/// Compares the error rates in `failure_tests/measured.csv`, and checks the table of the known differences.
 pub fn check_failure_tests(proxy: Option<&RealProxy>) {
-    let file = read_cells("failure_tests.toml");
-    let mut rows: Vec<FailureTest> = read_rows("failure_tests.csv");
+    let file = read_cells("failure_tests/scenario.toml");
+    let mut rows: Vec<FailureTest> = read_rows("failure_tests/measured.csv");
     let agreeing = rows.iter().filter(|row| row.otherwise.is_none()).count();
     let claim = format!("{agreeing} of {} runs", rows.len());
     assert_quoted(&claim, &[RECORD, SUMMARY]);
@@ -424,20 +419,27 @@ pub fn check_failure_tests(proxy: Option<&RealProxy>) {
     }
 }
 
-/// The expected values are from the recorded run of ten servers at 50% load with seed 1.
-#[test]
-fn generated_requests_match_the_recorded_runs() {
-    let requests = Schedule::new(1, 250.0, 40.0, 30 * SECOND).all().into_iter();
-    let requests = requests.map(|request| {
-        (
-            request.at_ns / MICROSECOND,
-            request.service_ns.map(|ns| ns / MICROSECOND),
-        )
-    });
-    let requests: Vec<_> = requests.collect();
-    assert_eq!(requests[..2], [(577, Some(75_206)), (6_349, Some(11_778))]);
-    assert_eq!(
-        (requests.len(), requests[7_435]),
-        (7_436, (29_998_786, Some(3_896)))
-    );
+#[cfg(test)]
+mod tests {
+    use sim_core::util::time::SECOND;
+
+    use super::*;
+
+    /// The expected values are from the recorded run of ten servers at 50% load with seed 1.
+    #[test]
+    fn generated_requests_match_the_recorded_runs() {
+        let requests = Schedule::new(1, 250.0, 40.0, 30 * SECOND).all().into_iter();
+        let requests = requests.map(|request| {
+            (
+                request.at_ns / MICROSECOND,
+                request.service_ns.map(|ns| ns / MICROSECOND),
+            )
+        });
+        let requests: Vec<_> = requests.collect();
+        assert_eq!(requests[..2], [(577, Some(75_206)), (6_349, Some(11_778))]);
+        assert_eq!(
+            (requests.len(), requests[7_435]),
+            (7_436, (29_998_786, Some(3_896)))
+        );
+    }
 }

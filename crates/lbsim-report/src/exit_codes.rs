@@ -1,4 +1,4 @@
-//! The exit codes of `lbsim`. The self-test of `bench-harness` also uses them.
+//! The exit codes of `lbsim`. The program `selftest` also uses them.
 
 use std::process::ExitCode;
 

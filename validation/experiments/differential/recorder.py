@@ -46,7 +46,7 @@ def record_runs(path: Path, scenarios: dict[str, Scenario], names: list[str], jo
     for name in names:
         for program in ("ip", "nft", scenarios[name].program):
             if not shutil.which(program):
-                sys.exit(f"error: `{program}` is not installed. See data/calibration/differential/README.md")
+                sys.exit(f"error: `{program}` is not installed. See validation/experiments/differential/README.md")
 
     waiting, running = collections.deque(names), []
     recorded, discards = 0, collections.Counter()

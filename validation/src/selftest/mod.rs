@@ -1,4 +1,4 @@
-//! `bench-harness selftest`: compares the simulator with known results and prints a table.
+//! `selftest`: compares the simulator with known results and prints a table.
 
 mod record;
 mod screen;
@@ -9,10 +9,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
-use bench_harness::validate::coverage::{self, Coverage};
-use bench_harness::validate::execute::ValidationSettings;
-use bench_harness::validate::record::{TargetResult, read, write};
-use bench_harness::validate::table::{Case, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::json::versioned_line;
@@ -21,18 +17,26 @@ use rayon::prelude::*;
 use sim_core::UserError;
 
 use self::record::Selftest;
-use crate::Failure;
+use crate::theory::coverage::{self, Coverage};
+use crate::theory::execute::ValidationSettings;
+use crate::theory::files;
+use crate::theory::record::{TargetResult, read, write};
+use crate::theory::table::{Case, cases, table_names};
+
+/// Any error that ends the command.
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The maximum number of events in the first measurement of a case. An event costs as much as a plain
-/// request, so this is about 0.6 s on one core. `data/oracles/tables.toml` counts the events.
+/// request, so this is about 0.6 s on one core. `validation/theory/tables.toml` counts the events.
 const MAX_EVENTS: f64 = 2e6;
 /// The same with `--quick`. Its cases need less, but none may stay inconclusive by chance.
 const MAX_EVENTS_QUICK: f64 = 1e7;
 /// The same with `--long`. It admits every case; SWIM with 64 members is the largest.
 const MAX_EVENTS_LONG: f64 = 2e9;
 
-/// The arguments of `bench-harness selftest`.
-#[derive(Debug, clap::Args)]
+/// Check the simulator against queueing theory and published results; exit 1 if it disagrees. This takes about 20 CPU-minutes
+#[derive(Debug, clap::Parser)]
+#[command(name = "selftest", version, max_term_width = 100)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "they are flags of the command line"
@@ -79,7 +83,7 @@ impl SelftestArgs {
     }
 }
 
-/// Runs `bench-harness selftest`. Exits with 1 if the simulator disagrees with the known results.
+/// Runs `selftest`. Exits with 1 if the simulator disagrees with the known results.
 pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
     let cases = cases(args.quick, args.only.as_deref());
     let fleets = match args.only.as_deref() {
@@ -98,8 +102,8 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
     }
 
     // Saved results are reused only if this label is the same.
-    let binary_digest = digest(&fs::read(std::env::current_exe()?)?);
-    let short_digest = &binary_digest[..12];
+    let full_digest = digest_program_and_tables()?;
+    let short_digest = &full_digest[..12];
     let max_events = args.max_events();
     let measured_by = format!("{short_digest} seed {} events {max_events}", args.seed);
     let settings = ValidationSettings {
@@ -119,6 +123,15 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
 
     let selftest = Selftest::new(&checks, not_run, &coverage, args.needs_all());
     show(args, &selftest)
+}
+
+/// Returns a digest that changes if the simulator or a known value changes.
+fn digest_program_and_tables() -> Result<String, Failure> {
+    let mut bytes = fs::read(std::env::current_exe()?)?;
+    for text in files::texts() {
+        bytes.extend(text.as_bytes());
+    }
+    Ok(digest(&bytes))
 }
 
 /// Runs the cases in parallel and returns their results in order. Each case is saved when it
@@ -221,12 +234,7 @@ mod tests {
     #[test]
     fn only_the_default_suite_leaves_out_values() {
         for (options, expected) in [("", false), ("--long", true), ("--quick", true)] {
-            let line = format!("bench-harness selftest {options}");
-            let crate::Command::Selftest(args) =
-                crate::Command::parse_from(line.split_whitespace())
-            else {
-                unreachable!("the command is selftest");
-            };
+            let args = SelftestArgs::parse_from(format!("selftest {options}").split_whitespace());
             let settings = ValidationSettings {
                 seed: 1,
                 max_events: args.max_events(),

@@ -1,9 +1,10 @@
-//! The result of `bench-harness selftest`, which `--json` prints and [`super::screen`] describes.
+//! The result of `selftest`, which `--json` prints and [`super::screen`] describes.
 
-use bench_harness::validate::coverage::Coverage;
-use bench_harness::validate::record::TargetResult;
-use bench_harness::validate::rule::{Agreement, misses_allowed};
 use serde::Serialize;
+
+use crate::theory::coverage::Coverage;
+use crate::theory::record::TargetResult;
+use crate::theory::rule::{Agreement, misses_allowed};
 
 /// The comparison of simulated values with known ones.
 #[derive(Debug, Serialize)]

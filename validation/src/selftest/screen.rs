@@ -1,14 +1,14 @@
-//! The screen of `bench-harness selftest`.
+//! The screen of `selftest`.
 
-use bench_harness::validate::coverage::Coverage;
-use bench_harness::validate::record::TargetResult;
-use bench_harness::validate::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE};
 use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::{count, percentage};
 use lbsim_report::format::style;
 use lbsim_report::format::table::Table;
 
 use super::record::Selftest;
+use crate::theory::coverage::Coverage;
+use crate::theory::record::TargetResult;
+use crate::theory::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE};
 
 /// Lists the checks, or only the failed ones, and then the overall result. The result comes last
 /// because the list is longer than a screen.

@@ -1,15 +1,16 @@
 //! Measures how often lbsim's 95% confidence intervals contain the exact latency.
 //!
-//! Each row of `data/oracles/coverage.csv` is run as a user would run it, once per seed. A result is
+//! Each row of `validation/theory/computed/coverage.csv` is run as a user would run it, once per seed. A result is
 //! **right** if its interval contains the exact value, or if its runs are marked as too short.
 
 use lbsim_runner::execute::Executor;
-use lbsim_runner::files;
 use lbsim_runner::simulate::simulate;
 use lbsim_runner::study::Study;
 use rayon::prelude::*;
 use serde::{Deserialize, Serialize};
 use sim_core::metrics::MetricId;
+
+use super::files;
 
 /// The name of the study in `--only`.
 pub const GROUP: &str = "coverage";
@@ -62,7 +63,7 @@ pub struct Coverage {
 
 /// Returns the fleets of the study. `quick` keeps those with the fewest requests, with 30 seeds each.
 pub fn fleets(quick: bool) -> Vec<SolvedFleet> {
-    let text = files::embedded_text("oracles/coverage.csv");
+    let text = files::text("coverage.csv");
     let rows = csv::Reader::from_reader(text.as_bytes()).into_deserialize();
     let mut fleets: Vec<SolvedFleet> = rows.map(|row| row.expect("a whole row")).collect();
     if quick {

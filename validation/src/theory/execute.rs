@@ -257,7 +257,7 @@ fn required_length_factor(result: &TargetResult) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::validate::table::cases;
+    use crate::theory::table::cases;
 
     /// Two servers are each up half of the time. With 60 crashes per replication, the standard error of the
     /// mean is 0.5 × 0.71 / √(60 × 20) = 0.010.

@@ -1,4 +1,4 @@
-//! Evaluates the formulas in `data/oracles/tables.toml`, with `nanoexpr`.
+//! Evaluates the formulas in `validation/theory/tables.toml`, with `nanoexpr`.
 
 use nanoexpr::{ErrorKind, Functions, Math, Variables};
 

@@ -16,7 +16,7 @@ const UNIT_MS: f64 = UNIT / 1e6;
 /// parameter of the column, such as a quantile.
 pub type Measure = fn(&RunView<'_>, f64) -> f64;
 
-/// All measurements, by the names that `data/oracles/tables.toml` uses.
+/// All measurements, by the names that `validation/theory/tables.toml` uses.
 pub const MEASURES: &[(&str, Measure)] = &[
     // Requests
     ("mean_latency", |run, _| {

@@ -1,6 +1,6 @@
 //! Compares the simulator with known results, mostly from queueing theory.
 //!
-//! Each row of the tables in `data/oracles` becomes an ordinary scenario, called a **case**. Each
+//! Each row of the tables in `validation/theory` becomes an ordinary scenario, called a **case**. Each
 //! known value in the row is a **target**. Times are measured in mean service times.
 //!
 //! A case runs in 20 replications. A separate pilot run determines their length: if the measured
@@ -8,10 +8,11 @@
 //! missed is measured again with new seeds and at least four times the length, and only that
 //! measurement counts. A correct simulator misses a target twice with probability 10^-4.
 //!
-//! To add a table, add a CSV file to `data/oracles` and an entry to `data/oracles/tables.toml`.
+//! To add a table, add a CSV file to `computed` or `recorded` there, and an entry to `tables.toml`.
 
 pub mod coverage;
 pub mod execute;
+pub(crate) mod files;
 mod formula;
 mod invariants;
 mod measure;

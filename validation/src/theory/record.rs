@@ -14,7 +14,7 @@ use lbsim_runner::files::write_atomically;
 pub struct TargetResult {
     /// The ID of the table row, followed by `@` and the variant if there is one.
     pub case: String,
-    /// The name of the table in `data/oracles`.
+    /// The name of the table in `validation/theory`.
     pub table: String,
     /// The column of the table.
     pub metric: String,

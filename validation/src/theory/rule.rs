@@ -14,7 +14,7 @@ pub const OVERALL_CONFIDENCE: f64 = 0.999;
 /// The relative rounding error of the values in the tables, which have 12 digits.
 const ROUNDING: f64 = 1e-11;
 
-/// The precision that a target requires. `data/oracles/tables.toml` defines the rules.
+/// The precision that a target requires. `validation/theory/tables.toml` defines the rules.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PrecisionRule {

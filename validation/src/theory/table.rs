@@ -1,19 +1,18 @@
-//! Builds the cases from the rows of `data/oracles/*.csv`, as `data/oracles/tables.toml` specifies.
+//! Builds the cases from the rows of the CSV files in `validation/theory`, as `tables.toml` specifies.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
 
-use super::formula;
 use super::measure::{MEASURES, Measure};
 use super::rule::PrecisionRule;
 use super::template::ScenarioTemplate;
-use lbsim_runner::files;
+use super::{files, formula};
 
 static TABLES: LazyLock<Tables> = LazyLock::new(|| {
-    toml::from_str(files::embedded_text("oracles/tables.toml"))
-        .unwrap_or_else(|error| panic!("data/oracles/tables.toml: {error}"))
+    toml::from_str(files::text(files::SPECIFICATION))
+        .unwrap_or_else(|error| panic!("validation/theory/tables.toml: {error}"))
 });
 
 /// The content of `tables.toml`, whose comments explain the keys.
@@ -138,7 +137,7 @@ pub fn table_names() -> Vec<&'static str> {
 
 impl Table {
     fn add_cases(&'static self, cases: &mut Vec<Case>) {
-        let text = files::embedded_text(&format!("oracles/{}.csv", self.name));
+        let text = files::text(&format!("{}.csv", self.name));
         for cells in csv::Reader::from_reader(text.as_bytes()).deserialize() {
             let cells: BTreeMap<String, String> = cells.expect("a whole row");
             for way in &self.ways {

@@ -184,7 +184,7 @@ impl RunView<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::validate::table::cases;
+    use crate::theory::table::cases;
 
     #[test]
     fn the_engine_accepts_the_longest_window_of_every_case() {

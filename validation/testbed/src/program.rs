@@ -1,4 +1,4 @@
-//! The proxies of `data/calibration/programs.toml`: how each is configured and started.
+//! The proxies of `programs.toml`: how each is configured and started.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,13 +11,13 @@ use toml::{Table, Value};
 
 use crate::{ConfigFile, Proxy};
 
-/// What `<calibration>` stands for in a command line.
-const CALIBRATION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../data/calibration");
+/// What `<testbed>` stands for in a command line.
+const TESTBED_DIRECTORY: &str = env!("CARGO_MANIFEST_DIR");
 /// The keys of a cell whose texts are inserted into the configuration.
 const SNIPPETS: [&str; 5] = ["lines", "route", "server", "transport", "usual"];
 
 static PROGRAMS: LazyLock<BTreeMap<String, Program>> = LazyLock::new(|| {
-    let text = include_str!("../../../data/calibration/programs.toml");
+    let text = include_str!("../programs.toml");
     toml::from_str(text).expect("programs.toml is valid")
 });
 
@@ -119,7 +119,7 @@ impl Program {
     fn split_command(&self, line: &str) -> Vec<String> {
         let expand = |word: &str| {
             word.replace("<file>", &self.file)
-                .replace("<calibration>", CALIBRATION)
+                .replace("<testbed>", TESTBED_DIRECTORY)
         };
         line.split(' ').map(expand).collect()
     }

@@ -1,22 +1,14 @@
-//! Repeats the recordings in `data/calibration` on the installed proxy that `LBSIM_REAL` names, and
-//! compares the results. `cargo xtask calibrate haproxy` runs it.
+//! Repeats the recordings in `validation/experiments` on the installed proxy that `LBSIM_REAL` names,
+//! and compares the results. `cargo xtask calibrate haproxy` runs it.
 //!
-//! The tests of `bench-harness` make the same comparisons with lbsim, and share their code.
-
-#[path = "../../tests/all/accuracy_page.rs"]
-mod accuracy_page;
-#[path = "../../tests/all/cell_files.rs"]
-mod cell_files;
-#[path = "../../tests/all/error_handling.rs"]
-mod error_handling;
-#[path = "../../tests/all/recorded_cells.rs"]
-mod recorded_cells;
-#[path = "../../../sim-core/src/tests/scope.rs"]
-mod scope;
+//! The tests of `lbsim-validation` make the same comparisons with lbsim.
 
 use std::net::SocketAddrV4;
 
 use lbsim_testbed::{Program, Proxy, Trial, TrialResult, Upstream};
+use lbsim_validation::cell_files::{find_usual, is_named};
+use lbsim_validation::error_handling;
+use lbsim_validation::recorded_cells::{self, Cell, RealProxy};
 use sim_core::config::Scenario;
 use sim_core::config::fault_schedule::ServerChange;
 use sim_core::model::arrivals::TraceRecord;
@@ -24,12 +16,6 @@ use sim_core::model::failure::RequestOutcome;
 use sim_core::params::RunParams;
 use sim_core::util::time::{MILLISECOND, Nanos};
 use toml::{Table, Value};
-
-use crate::cell_files::{find_usual, is_named};
-use crate::recorded_cells::{Cell, RealProxy};
-
-/// The root directory of the repository.
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 const INSTALLED_PROXY: RealProxy = RealProxy {
     is_selected,
@@ -215,17 +201,17 @@ fn failure_tests_match_the_installed_proxy() {
 #[test]
 #[ignore = "needs the proxy that LBSIM_REAL names"]
 fn retries_and_ejections_match_the_installed_proxy() {
-    error_handling::check_file(Some(&INSTALLED_PROXY), "error_handling");
+    error_handling::check_experiment(Some(&INSTALLED_PROXY), "error_handling");
 }
 
 #[test]
 #[ignore = "needs the proxy that LBSIM_REAL names"]
 fn bad_urls_match_the_installed_proxy() {
-    error_handling::check_file(Some(&INSTALLED_PROXY), "bad_url");
+    error_handling::check_experiment(Some(&INSTALLED_PROXY), "bad_url");
 }
 
 #[test]
 #[ignore = "needs the proxy that LBSIM_REAL names"]
 fn affinity_runs_match_the_installed_proxy() {
-    error_handling::check_file(Some(&INSTALLED_PROXY), "affinity");
+    error_handling::check_experiment(Some(&INSTALLED_PROXY), "affinity");
 }

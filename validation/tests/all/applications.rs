@@ -2,6 +2,8 @@
 //! `RESULTS.md`. Each scenario was fitted to the log of the normal traffic only.
 
 use lbsim_report::format::number::percentage;
+use lbsim_validation::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
+use lbsim_validation::cell_files::{build_scenario, locate, read_cells, read_rows};
 use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::config::Arrivals;
@@ -9,9 +11,6 @@ use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
 use sim_core::util::format::unique;
 use toml::Table;
-
-use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
-use crate::cell_files::{build_scenario, locate, read_cells, read_rows};
 
 /// The phases whose mean and p99 latency are compared, each with its relative tolerance.
 const LATENCY_PHASES: [(&str, f64); 2] = [("x1", 0.15), ("x1.6", 0.1)];

@@ -1,6 +1,6 @@
 //! Compares lbsim with the recorded runs of real proxies.
 
-use crate::{error_handling, recorded_cells};
+use lbsim_validation::{error_handling, recorded_cells};
 
 #[test]
 fn latencies_match_real_proxies() {
@@ -19,15 +19,15 @@ fn failure_tests_match_real_proxies() {
 
 #[test]
 fn retries_and_ejections_match_real_proxies() {
-    error_handling::check_file(None, "error_handling");
+    error_handling::check_experiment(None, "error_handling");
 }
 
 #[test]
 fn bad_urls_match_real_proxies() {
-    error_handling::check_file(None, "bad_url");
+    error_handling::check_experiment(None, "bad_url");
 }
 
 #[test]
 fn affinity_matches_real_proxies() {
-    error_handling::check_file(None, "affinity");
+    error_handling::check_experiment(None, "affinity");
 }

@@ -1,4 +1,4 @@
-//! Simulates the recorded runs of the library chitchat in `data/calibration/chitchat.csv`.
+//! Simulates the recorded runs of the library chitchat in `validation/experiments/chitchat/measured.csv`.
 //!
 //! A member of chitchat is one load balancer, and one server that sends its heartbeats only to it.
 //! The failure timeout is lbsim's default.
@@ -6,12 +6,11 @@
 use std::ops::RangeInclusive;
 
 use lbsim_report::format::number::{count, percentage};
+use lbsim_validation::accuracy_page::{RECORD, assert_quoted, check_table, simulates_all_runs};
+use lbsim_validation::cell_files::read_rows;
 use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::{MetricId, RunMetrics, Simulation};
-
-use crate::accuracy_page::{RECORD, assert_quoted, check_table, simulates_all_runs};
-use crate::cell_files::read_rows;
 
 /// The time until every load balancer has heard of every server, in seconds.
 const WARMUP_S: u32 = 5;
@@ -55,7 +54,7 @@ const BYTES_RATIOS: RangeInclusive<f64> = 1.0 / 2.9..=1.0 / 1.9;
 /// timeout that is too short causes them in every run.
 const MAX_FALSE_FAILURES: f64 = 1.0;
 
-/// One run of a real cluster. `data/calibration/README.md` describes the columns.
+/// One run of a real cluster. `experiments/README.md` describes the columns.
 #[derive(Deserialize)]
 struct Recording {
     members: u32,
@@ -246,7 +245,7 @@ fn format_summary(comparisons: &[Comparison]) -> String {
 
 #[test]
 fn gossip_matches_real_chitchat() {
-    let mut recordings: Vec<Recording> = read_rows("chitchat.csv");
+    let mut recordings: Vec<Recording> = read_rows("chitchat/measured.csv");
     if !simulates_all_runs() {
         let smallest = recordings[0].members;
         recordings.retain(|recording| recording.members == smallest);

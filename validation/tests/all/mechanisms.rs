@@ -1,18 +1,17 @@
 //! Simulates the recorded runs of the commissioned rule, of routing by load reports, of network faults, of retries and of registries.
 //!
-//! Each has a CSV file of measurements in `data/calibration`, and a TOML file with its scenario and
-//! the rows of its table in `RESULTS.md`.
+//! Each experiment has a CSV file of measurements, and a TOML file with its scenario and the rows of
+//! its table in `RESULTS.md`.
 
 use lbsim_report::format::number::count;
+use lbsim_validation::accuracy_page::{check_table, simulates_all_runs};
+use lbsim_validation::cell_files::{find_wrong_mark, read_cells, read_rows};
+use lbsim_validation::recorded_cells::parse_scenario;
 use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
 use toml::Value;
-
-use crate::accuracy_page::{check_table, simulates_all_runs};
-use crate::cell_files::{find_wrong_mark, read_cells, read_rows};
-use crate::recorded_cells::parse_scenario;
 
 /// The simulated runs per row. They estimate the standard deviation of one run to about 16%.
 const REPLICATIONS: u32 = 20;
@@ -20,7 +19,7 @@ const REPLICATIONS: u32 = 20;
 /// under 1% of the comparisons.
 const MAX_STANDARD_ERRORS: f64 = 3.0;
 
-/// A TOML file. `data/calibration/README.md` describes its keys.
+/// A TOML file. `experiments/README.md` describes its keys.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TableFile {
@@ -118,10 +117,9 @@ fn compare(file: &TableFile, row: &Row, measurements: &[Measurement]) -> Vec<Com
 }
 
 /// Checks the table `name`, and that exactly the rows with a known difference disagree.
-fn check_recording(name: &str) {
-    let file = read_cells(&format!("{name}.toml"));
-    let file: TableFile = file.try_into().expect(name);
-    let measurements: Vec<Measurement> = read_rows(&format!("{name}.csv"));
+fn check_recording(name: &str, toml_file: &str, csv_file: &str) {
+    let file: TableFile = read_cells(toml_file).try_into().expect(toml_file);
+    let measurements: Vec<Measurement> = read_rows(csv_file);
     let mut lines = vec![
         format!("| {} |", file.header.join(" | ")),
         format!("|---|{}", "--:|".repeat(file.header.len() - 1)),
@@ -145,37 +143,50 @@ fn check_recording(name: &str) {
         lines.push(line);
     }
     check_table(name, &lines);
-    assert!(problems.is_empty(), "{name}.toml: {problems:#?}");
+    assert!(problems.is_empty(), "{toml_file}: {problems:#?}");
+}
+
+/// Checks the table that has the same name as the directory of its experiment.
+fn check_experiment(name: &str) {
+    check_recording(
+        name,
+        &format!("{name}/scenario.toml"),
+        &format!("{name}/measured.csv"),
+    );
 }
 
 #[test]
 fn the_commissioned_rule_matches_a_real_program() {
-    check_recording("commission");
+    check_experiment("commission");
 }
 
 #[test]
 fn a_crash_costs_as_many_requests_as_in_a_real_program() {
-    check_recording("commission_crash");
+    check_recording(
+        "commission_crash",
+        "commission/crash.toml",
+        "commission/crash.csv",
+    );
 }
 
 #[test]
 fn herding_matches_real_load_balancers() {
-    check_recording("herding");
+    check_experiment("herding");
 }
 
 #[test]
 fn network_faults_match_real_haproxy() {
-    check_recording("network_faults");
+    check_experiment("network_faults");
 }
 
 #[test]
 fn retry_storms_match_real_clients() {
-    check_recording("retries");
+    check_experiment("retries");
 }
 
 #[test]
 fn the_registry_matches_real_etcd_and_consul() {
-    check_recording("registry");
+    check_experiment("registry");
 }
 
 #[test]

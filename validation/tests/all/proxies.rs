@@ -1,16 +1,19 @@
 //! Compares the error rates of five real proxies in failure tests with the simulation.
 //!
-//! `data/calibration/proxies` has the configuration and the scenario of each run. Only the complete
+//! `validation/experiments/proxies` has the configuration and the scenario of each run. Only the complete
 //! check simulates more than the [`SHOWN_TESTS`].
 
 use lbsim_report::format::number::percentage;
+use lbsim_validation::accuracy_page::{
+    RECORD, SUMMARY, assert_quoted, check_table, simulates_all_runs,
+};
+use lbsim_validation::cell_files::{
+    ABSOLUTE_TOLERANCE, build_scenario, read_cells, read_rows, tolerance,
+};
 use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::util::format::unique;
-
-use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table, simulates_all_runs};
-use crate::cell_files::{ABSOLUTE_TOLERANCE, build_scenario, read_cells, read_rows, tolerance};
 
 /// The tests whose error rates `RESULTS.md` shows. Proxies differ most in them.
 const SHOWN_TESTS: [&str; 4] = [

@@ -1,4 +1,4 @@
-//! Tests of `bench-harness selftest` and the CSV file that it writes.
+//! Tests of `selftest` and the CSV file that it writes.
 
 use std::fs;
 use std::path::Path;
@@ -6,10 +6,10 @@ use std::process::Command;
 
 /// Returns the exit code, the standard output and the standard error.
 fn selftest(folder: &Path, arguments: &str) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_bench-harness"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_selftest"));
     command
         .current_dir(folder)
-        .args(["selftest", "--quick"])
+        .arg("--quick")
         .args(arguments.split(' '));
     let output = command.output().expect("it starts");
     let text = |bytes| String::from_utf8(bytes).expect("text");

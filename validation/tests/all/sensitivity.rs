@@ -1,12 +1,12 @@
 //! Tests that the validation is sensitive enough to detect small errors.
 //!
 //! Each error is injected into the scenario of a case, as if the simulator had a bug, while the
-//! known values stay the same. `bench-harness selftest` shows the converse: that correct runs agree.
+//! known values stay the same. `selftest` shows the converse: that correct runs agree.
 
-use crate::scope::is_campaign;
-use bench_harness::validate::execute::ValidationSettings;
-use bench_harness::validate::rule::Agreement;
-use bench_harness::validate::table::{Case, cases};
+use lbsim_validation::scope::is_campaign;
+use lbsim_validation::theory::execute::ValidationSettings;
+use lbsim_validation::theory::rule::Agreement;
+use lbsim_validation::theory::table::{Case, cases};
 
 fn case(name: &str) -> Case {
     cases(false, Some(name))

@@ -1,16 +1,15 @@
-//! Simulates the recorded runs of real Serf clusters in `data/calibration/serf.csv`, with the
+//! Simulates the recorded runs of real Serf clusters in `validation/experiments/serf/measured.csv`, with the
 //! defaults of `[membership]`.
 
 use std::ops::RangeInclusive;
 
 use lbsim_report::format::number::count;
+use lbsim_validation::accuracy_page::{check_table, simulates_all_runs};
 use sim_core::{MetricId, Simulation};
-
-use crate::accuracy_page::{check_table, simulates_all_runs};
 
 /// Returns the mean of a recorded metric.
 fn real(members: u32, setting: &str, metric: &str) -> f64 {
-    let file = include_str!("../../../data/calibration/serf.csv").as_bytes();
+    let file = include_str!("../../experiments/serf/measured.csv").as_bytes();
     let rows = csv::Reader::from_reader(file).into_deserialize();
     let values: Vec<f64> = rows
         .map(|row| row.expect("a valid row"))

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use lbsim_validation::accuracy_page::{SUMMARY, assert_quoted, check_table, simulates_all_runs};
+use lbsim_validation::cell_files::{find_wrong_mark, read_cells, read_rows};
+use lbsim_validation::recorded_cells::parse_scenario;
 use rayon::prelude::*;
 use serde::Deserialize;
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::util::time::SECOND;
-
-use crate::accuracy_page::{SUMMARY, assert_quoted, check_table, simulates_all_runs};
-use crate::cell_files::{find_wrong_mark, read_cells, read_rows};
-use crate::recorded_cells::parse_scenario;
 
 /// A cell agrees if no share differs by this many percentage points. A real share of 10,000 requests
 /// has a standard error of up to 0.5, and Envoy rounds the shares of priority levels to whole percents.
@@ -21,7 +20,7 @@ const SETTLED_S: usize = 5;
 /// The default tests simulate one of this many cells.
 const SAMPLE_STEP: usize = 6;
 
-/// `zones.toml`, which describes the fields.
+/// `zones/scenario.toml`, which describes the fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Cells {
@@ -56,7 +55,7 @@ enum Kind {
     Ramp(usize),
 }
 
-/// A row of `zones.csv`.
+/// A row of `zones/measured.csv`.
 #[derive(Deserialize)]
 struct Measurement {
     cell: String,
@@ -185,8 +184,10 @@ fn largest_gap(real: &Counts, simulated: &Counts) -> f64 {
 
 #[test]
 fn shares_of_zones_and_priorities_match_real_envoy() {
-    let file: Cells = read_cells("zones.toml").try_into().expect("valid cells");
-    let measurements: Vec<Measurement> = read_rows("zones.csv");
+    let file: Cells = read_cells("zones/scenario.toml")
+        .try_into()
+        .expect("valid cells");
+    let measurements: Vec<Measurement> = read_rows("zones/measured.csv");
     let kinds = [
         (&file.steady, Kind::Steady),
         (&file.timed, Kind::Timed),

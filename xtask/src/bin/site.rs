@@ -19,7 +19,22 @@ const TARGET: &str = "wasm32-wasip1";
 const XZ_PACKAGE: &str = "xz-decompress@0.2.3";
 /// Directories whose Markdown files and notebooks become pages. Their subdirectories are not
 /// searched, except for those of [`DOCS`].
-const PAGE_DIRECTORIES: [&str; 5] = ["", DOCS, "data", "data/calibration", "notebooks"];
+const PAGE_DIRECTORIES: [&str; 12] = [
+    "",
+    DOCS,
+    "crates/lbsim-adaptive",
+    "data",
+    "data/results",
+    "data/scalability",
+    "notebooks",
+    "validation",
+    "validation/experiments",
+    "validation/experiments/applications",
+    "validation/experiments/differential",
+    "validation/theory",
+];
+/// The extensions of the files that become pages.
+const PAGE_EXTENSIONS: [&str; 2] = ["md", "ipynb"];
 const DOCS: &str = "docs";
 /// The table of contents, in mdBook's format. It becomes the sidebar of every page.
 const SUMMARY: &str = "docs/SUMMARY.md";
@@ -178,12 +193,14 @@ fn files(
             }
         }
     }
-    files.retain(|path| {
-        extensions
-            .iter()
-            .any(|extension| path.extension() == Some(extension.as_ref()))
-    });
+    files.retain(|path| has_extension(path, extensions));
     Ok(files)
+}
+
+fn has_extension(path: &Path, extensions: [&str; 2]) -> bool {
+    extensions
+        .iter()
+        .any(|extension| path.extension() == Some(extension.as_ref()))
 }
 
 /// Returns the Markdown files and notebooks that become pages, relative to `root`.
@@ -195,7 +212,7 @@ fn page_sources(root: &Path) -> Result<BTreeSet<PathBuf>> {
             directories.push(Path::new(DOCS).join(entry.file_name()));
         }
     }
-    let mut sources = files(root, &directories, ["md", "ipynb"])?;
+    let mut sources = files(root, &directories, PAGE_EXTENSIONS)?;
     sources.remove(Path::new(SUMMARY));
     Ok(sources)
 }
@@ -321,8 +338,8 @@ impl Pages<'_> {
         Ok(body)
     }
 
-    /// Returns a link's URL on the site, or `None` if its target is not published. Links to bundled
-    /// scenarios open them in the simulator.
+    /// Returns a link's URL on the site, or `None` if its target is source code or data. Links to
+    /// bundled scenarios open them in the simulator. A link to a page that the site lacks is an error.
     fn target(&self, from: &Path, link: &str) -> Result<Option<String>> {
         if link.contains("://") || link.starts_with('#') {
             return Ok(Some(link.to_owned()));
@@ -336,6 +353,14 @@ impl Pages<'_> {
                 page_path(&path).display()
             )));
         }
+        if has_extension(&path, PAGE_EXTENSIONS) {
+            return Err(format!(
+                "{}: {link} is not a page of the site. Add its directory to PAGE_DIRECTORIES.",
+                from.display()
+            )
+            .into());
+        }
+
         // Figures and the JSON Schema are published as they are.
         if path.starts_with(DOCS) && self.root.join(&path).is_file() {
             self.publish(&path)?;
@@ -462,4 +487,28 @@ fn title(body: &str) -> String {
     text.split('<')
         .map(|part| part.rsplit('>').next().unwrap_or_default())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_to_a_missing_page_is_an_error() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let root = root.canonicalize().expect("the repository");
+        let pages = Pages {
+            root: &root,
+            site: &root.join("target/site"),
+            paths: BTreeSet::from(["README.md".into()]),
+        };
+        let target = |link| pages.target("CONTRIBUTING.md".as_ref(), link);
+
+        let page = target("README.md#quick-start").expect("a page");
+        assert_eq!(page.as_deref(), Some("./README.html#quick-start"));
+        assert_eq!(target("Cargo.toml").expect("source code"), None);
+
+        let error = target("SECURITY.md").expect_err("a missing page");
+        assert!(error.to_string().contains("SECURITY.md is not a page"));
+    }
 }

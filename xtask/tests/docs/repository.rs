@@ -6,7 +6,7 @@ pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The entries of the root directory that belong to the repository.
 const ROOT_ENTRIES: &str = ".cargo .ci .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CITATION.cff \
     CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md SECURITY.md bench-harness clippy.toml \
-    crates data deny.toml docs notebooks ruff.toml sim-cli sim-core xtask";
+    crates data deny.toml docs notebooks ruff.toml sim-cli sim-core validation xtask";
 
 /// The visible directories that `.gitignore` excludes. They hold generated files.
 pub const GENERATED: [&str; 3] = ["target", "out", "__pycache__"];

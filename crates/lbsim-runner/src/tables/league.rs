@@ -1,5 +1,5 @@
 //! Writes the CSV files of `lbsim sweep fleets`, which ranks policies on generated fleets.
-//! `data/fleets/README.md` describes the files.
+//! `docs/guides/fleets.md` describes the files.
 
 use std::io::{self, Write};
 

@@ -1,19 +1,12 @@
 //! Replays the logs of real application servers with `--trace`, as a user would, and checks the
 //! documented errors of these forecasts.
 
-#[path = "../../../../bench-harness/tests/all/accuracy_page.rs"]
-mod accuracy_page;
-
-use std::fs;
-use std::path::{Path, PathBuf};
-
+use lbsim_validation::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
+use lbsim_validation::cell_files::{locate, read_cells, read_rows};
 use rayon::prelude::*;
 use serde::Deserialize;
 
-use self::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
-use crate::support::repository::ROOT;
 use crate::support::sandbox::lbsim;
-use crate::support::scope;
 
 /// A forecast misses if it is off by more than this fraction, as for the fitted scenarios.
 const TOLERANCE: f64 = 0.1;
@@ -53,18 +46,10 @@ impl Forecast {
     }
 }
 
-fn locate(name: &str) -> PathBuf {
-    Path::new(ROOT)
-        .join("data/calibration/applications")
-        .join(name)
-}
-
 fn read_measurements(phase: &str) -> Vec<Measurement> {
-    let reader = csv::Reader::from_path(locate("measured.csv")).expect("a CSV file");
-    let rows = reader
-        .into_deserialize::<Measurement>()
-        .map(|row| row.expect("a row"));
-    rows.filter(|row| row.phase == phase).collect()
+    let mut rows: Vec<Measurement> = read_rows("applications/measured.csv");
+    rows.retain(|row| row.phase == phase);
+    rows
 }
 
 /// Returns the value to which a cell of `fleets.toml` sets `key`.
@@ -81,7 +66,7 @@ fn replay(real: &Measurement, options: &str) -> [Forecast; 2] {
     let servers = real.backends;
     let command =
         format!("run --trace x1.log.gz --balancers 1 --servers {servers} {options} --json");
-    let (code, stdout, stderr) = lbsim(locate(&real.fleet), &command);
+    let (code, stdout, stderr) = lbsim(locate("applications").join(&real.fleet), &command);
     assert_eq!(code, 0, "{command}: {stdout}{stderr}");
 
     let result: serde_json::Value = serde_json::from_str(&stdout).expect("JSON");
@@ -107,8 +92,7 @@ fn replay_faster(real: &Measurement, cell: &toml::Value) -> [Forecast; 2] {
 
 #[test]
 fn faster_replays_are_as_accurate_as_documented() {
-    let text = fs::read_to_string(locate("fleets.toml")).expect("a file");
-    let file: toml::Table = text.parse().expect("TOML");
+    let file = read_cells("applications/fleets.toml");
     let cells = &file["cells"];
     let fleets = read_measurements("x1.6");
     let forecasts: Vec<_> = fleets

@@ -10,6 +10,5 @@ pub mod reference_page;
 #[path = "../../../../xtask/tests/docs/repository.rs"]
 pub mod repository;
 pub mod sandbox;
-#[path = "../../../../sim-core/src/tests/scope.rs"]
-#[expect(dead_code, reason = "these tests run all their cases or none")]
-pub mod scope;
+
+pub use lbsim_validation::scope;

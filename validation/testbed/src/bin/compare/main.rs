@@ -411,7 +411,7 @@ mod tests {
     /// the real runs stale.
     #[test]
     fn the_recorded_table_has_the_p99_that_is_simulated_now() {
-        let record = include_str!("../../../../../data/calibration/RESULTS.md");
+        let record = include_str!("../../../../RESULTS.md");
         for experiment in recorded_experiments() {
             let simulated_cases = experiment
                 .cases
@@ -427,7 +427,7 @@ mod tests {
                     assert!(
                         row.contains(&format!("({p99})")),
                         "{name}: the simulated p99 is now {p99} ms. Copy the table of \
-                     `cargo xtask compare` to data/calibration/RESULTS.md, which has:\n{row}"
+                     `cargo xtask compare` to validation/RESULTS.md, which has:\n{row}"
                     );
                 }
             }
