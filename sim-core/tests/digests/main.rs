@@ -12,7 +12,7 @@
 mod scope;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rayon::prelude::*;
 use sim_core::config::{Arrivals, POLICIES, PRESETS, PolicyConfig, Scenario};
@@ -95,7 +95,7 @@ fn shortcuts_and_threads_change_no_result() {
     });
 }
 
-/// Returns all scenarios with their names, or only those in [`SAMPLE`].
+/// Returns each scenario with each of its policies, or only the pairs in [`SAMPLE`], with the scenario's name.
 fn cells(wants_all: bool) -> impl ParallelIterator<Item = (String, Scenario)> {
     let mut cells = Vec::new();
     for (name, scenarios) in scenarios() {
@@ -109,93 +109,121 @@ fn cells(wants_all: bool) -> impl ParallelIterator<Item = (String, Scenario)> {
     cells.into_par_iter().with_max_len(1)
 }
 
+/// The folder of the example scenarios. The paths in all scenarios are relative to it.
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/scenarios");
+/// The folder of the scenarios that only tests use.
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios");
+
 /// Loads all scenarios and their variations with their names, and shortens the expensive ones.
 fn scenarios() -> Vec<(String, Vec<Scenario>)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/scenarios");
-    let read = |name: &str| fs::read_to_string(folder.join(name)).map_err(|e| e.to_string());
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
-    let entries = [&folder, &fixtures].map(|folder| fs::read_dir(folder).expect("a folder"));
-    let entries = entries.into_iter().flatten();
-    let mut files: Vec<_> = entries.map(|entry| entry.expect("a file").path()).collect();
-    // Editors and the Finder leave other files, such as `.DS_Store`.
-    files.retain(|file| {
-        let name = file.file_name().expect("a name").to_string_lossy();
-        file.extension() == Some("toml".as_ref()) && !name.starts_with('.')
-    });
-    files.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
-    let texts = files
-        .iter()
-        .map(|file| fs::read_to_string(file).expect("a text"));
-    let texts = texts.chain([FAULTY.to_owned(), OPTIONS.to_owned()]);
-    let parse = |text: &str, changes: &toml::Table| {
-        let file: toml::Table = text.parse().expect("TOML");
-        let name = changes.get("name").unwrap_or(&file["name"]).as_str();
-        let changes = changes
-            .iter()
-            .map(|(key, value)| (key.clone(), value.to_string()));
-        let scenario = Scenario::parse_all(text, &changes.collect::<Vec<_>>(), &read, &[]);
-        (
-            name.expect("a name").to_owned(),
-            scenario.expect("a valid scenario"),
-        )
-    };
     let unchanged = toml::Table::new();
-    let mut scenarios: Vec<_> = texts.map(|text| parse(&text, &unchanged)).collect();
+    let mut scenarios = Vec::new();
+    for file in list_scenario_files() {
+        let text = fs::read_to_string(file).expect("a text");
+        scenarios.push(parse(&text, &unchanged));
+    }
+    scenarios.extend([FAULTY, OPTIONS].map(|text| parse(text, &unchanged)));
+
     let variations: toml::Table = include_str!("variations.toml").parse().expect("TOML");
     for (base, text) in [("faulty", FAULTY), ("options", OPTIONS)] {
         for changes in variations[base].as_array().expect("a list") {
             scenarios.push(parse(text, changes.as_table().expect("a table")));
         }
     }
+
     for (name, scenarios) in &mut scenarios {
-        match name.as_str() {
-            "hot-keys" | "faulty" => {
-                let policies = POLICIES
-                    .iter()
-                    .filter_map(|(name, _)| PolicyConfig::named(name));
-                for policy in policies.chain(
-                    PRESETS
-                        .iter()
-                        .filter_map(|preset| PolicyConfig::resolve(preset.name)),
-                ) {
-                    if scenarios
-                        .iter()
-                        .all(|other| other.policy.name() != policy.name())
-                    {
-                        // A preset gets no defaults of its proxy, so only the algorithm differs.
-                        let mut scenario = scenarios[0].clone();
-                        // Validation refuses idle signals if a load balancer is down.
-                        if policy.requirements().idle_signals {
-                            scenario.faults.retain(|fault| !fault.kind.targets_nodes());
-                        }
-                        scenarios.push(Scenario { policy, ..scenario });
-                    }
-                }
-            }
-            // This scenario has 3 million requests per second.
-            "large" => {
-                for scenario in scenarios {
-                    (scenario.warmup_ns, scenario.duration_ns) =
-                        (100 * MILLISECOND, 300 * MILLISECOND);
-                }
-            }
-            // This scenario compares nine proxies, and its fault starts after 20 s.
-            "server-dies" => {
-                for scenario in scenarios {
-                    (scenario.warmup_ns, scenario.duration_ns) = (20 * SECOND, 22 * SECOND);
-                    scenario.drain_ns = SECOND;
-                }
-            }
-            _ => {}
+        if name == "hot-keys" || name == "faulty" {
+            add_missing_policies(scenarios);
+        }
+        for scenario in scenarios {
+            shorten(name, scenario);
         }
     }
     scenarios
 }
 
+/// Returns the scenario files in [`EXAMPLES`] and [`FIXTURES`], sorted by name.
+fn list_scenario_files() -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for folder in [EXAMPLES, FIXTURES] {
+        let entries = fs::read_dir(folder).expect(folder);
+        files.extend(entries.map(|entry| entry.expect("a file").path()));
+    }
+
+    // Editors and the Finder leave other files, such as `.DS_Store`.
+    files.retain(|file| {
+        let name = file.file_name().expect("a name").to_string_lossy();
+        file.extension() == Some("toml".as_ref()) && !name.starts_with('.')
+    });
+    files.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
+    files
+}
+
+/// Parses a scenario file with the overrides in `changes`. Returns its name, and a scenario per policy.
+fn parse(text: &str, changes: &toml::Table) -> (String, Vec<Scenario>) {
+    let file: toml::Table = text.parse().expect("TOML");
+    let name = changes.get("name").unwrap_or(&file["name"]).as_str();
+    let name = name.expect("a name").to_owned();
+
+    let overrides: Vec<_> = changes
+        .iter()
+        .map(|(key, value)| (key.clone(), value.to_string()))
+        .collect();
+    let read = |name: &str| {
+        fs::read_to_string(Path::new(EXAMPLES).join(name)).map_err(|error| error.to_string())
+    };
+    let scenarios = Scenario::parse_all(text, &overrides, &read, &[]);
+    (name, scenarios.expect("a valid scenario"))
+}
+
+/// Adds a copy of the first scenario for each policy and each preset that `scenarios` lack.
+fn add_missing_policies(scenarios: &mut Vec<Scenario>) {
+    let algorithms = POLICIES
+        .iter()
+        .filter_map(|(name, _)| PolicyConfig::named(name));
+    let presets = PRESETS
+        .iter()
+        .filter_map(|preset| PolicyConfig::resolve(preset.name));
+
+    for policy in algorithms.chain(presets) {
+        if scenarios
+            .iter()
+            .any(|other| other.policy.name() == policy.name())
+        {
+            continue;
+        }
+        // A preset gets no defaults of its proxy, so only the algorithm differs.
+        let mut scenario = scenarios[0].clone();
+        // Validation refuses idle signals if a load balancer is down.
+        if policy.requirements().idle_signals {
+            scenario.faults.retain(|fault| !fault.kind.targets_nodes());
+        }
+        scenarios.push(Scenario { policy, ..scenario });
+    }
+}
+
+/// Shortens a scenario of the file `name`, if that file is expensive to simulate.
+fn shorten(name: &str, scenario: &mut Scenario) {
+    match name {
+        // This scenario has 3 million requests per second.
+        "large" => {
+            scenario.warmup_ns = 100 * MILLISECOND;
+            scenario.duration_ns = 300 * MILLISECOND;
+        }
+        // This scenario compares nine proxies, and its fault starts after 20 s.
+        "server-dies" => {
+            scenario.warmup_ns = 20 * SECOND;
+            scenario.duration_ns = 22 * SECOND;
+            scenario.drain_ns = SECOND;
+        }
+        _ => {}
+    }
+}
+
 /// Simulates the first replication of a scenario.
 fn run(scenario: &Scenario, mut options: Options) -> RunResult {
     if matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
-        options.trace = Some(Box::new(SyntheticTrace(0)));
+        options.trace = Some(Box::new(SyntheticTrace { requests: 0 }));
     }
     simulate(scenario, 0, options, &|_| {}).expect("a trace without errors")
 }
@@ -222,19 +250,18 @@ fn digest(result: &RunResult) -> u64 {
 }
 
 /// A synthetic trace, used because `sim-core` does not read trace files.
-struct SyntheticTrace(u64);
+struct SyntheticTrace {
+    /// The number of requests so far.
+    requests: u64,
+}
 
 impl TraceSource for SyntheticTrace {
     fn next(&mut self) -> Result<Option<TraceRecord>, UserError> {
-        self.0 += 1;
-        let at_ns = self.0 * 25 * MILLISECOND;
-        let service_ns = self.0 * 37 % 90 * MILLISECOND;
-        let service_ns = Some(service_ns);
-        let key = Some(self.0 % 7);
+        self.requests += 1;
         Ok(Some(TraceRecord {
-            at_ns,
-            service_ns,
-            key,
+            at_ns: self.requests * 25 * MILLISECOND,
+            service_ns: Some(self.requests * 37 % 90 * MILLISECOND),
+            key: Some(self.requests % 7),
             turn: None,
         }))
     }
