@@ -2,7 +2,7 @@
 //!
 //! The command measures the grid in rounds, with at most one run per cell in each. A temporary
 //! slowdown of the machine therefore affects one repeat of many cells, not all repeats of one cell.
-//! It only adds time, so the fastest run of a cell counts.
+//! A slowdown only adds time, so the fastest run of a cell counts.
 //! A run on several threads also measures its speedup and the host's limit, of which the medians count.
 //! Every finished run goes into a journal, from which the same command resumes.
 
@@ -104,6 +104,7 @@ fn full_grid() -> [Defaults; 6] {
     ]
 }
 
+/// Like [`full_grid`], but with fewer and smaller fleets, and only two workloads.
 fn quick_grid() -> [Defaults; 4] {
     [
         part(Workload::Uniform, &[10, 100, 1_000, 10_000], &[10]),
@@ -113,6 +114,8 @@ fn quick_grid() -> [Defaults; 4] {
     ]
 }
 
+/// Returns a part of a default grid, which has each of these sizes with three policies. It runs on one
+/// thread and on all cores.
 fn part(workload: Workload, servers: &'static [u32], nodes: &'static [u32]) -> Defaults {
     Defaults {
         workload,
@@ -128,7 +131,8 @@ struct Trial {
     cell: GridCell,
     /// The engine's estimate of the memory that one run needs, in bytes.
     estimated_bytes: u64,
-    /// Whether one process per thread fits in memory, which measuring the host's limit requires.
+    /// Whether one process per thread fits in memory. Only then can a run measure the *host's limit*: the
+    /// speedup of that many independent processes.
     fits_side_by_side: bool,
     runs: Vec<Measurement>,
     /// The wall time of the latest run, including its warm-up. The journal does not store this time.
@@ -137,6 +141,7 @@ struct Trial {
     problem: Option<Problem>,
 }
 
+/// A reason not to measure a cell any further.
 enum Problem {
     /// The estimate is above the memory limit, so the cell was not started.
     TooLarge { limit_bytes: u64 },
@@ -145,14 +150,14 @@ enum Problem {
 }
 
 impl Trial {
-    /// Returns the number of runs that it should get. Without `repeats`, its first run decides that.
+    /// Returns the number of runs that the cell should get. Without `repeats`, its first run decides that.
     fn wanted_runs(&self, repeats: Option<u32>) -> usize {
         let affordable = |run: &Measurement| (CELL_BUDGET_S / run.wall_s()) as u32;
         let affordable = self.runs.first().map_or(MIN_REPEATS, affordable);
         repeats.unwrap_or(affordable.clamp(MIN_REPEATS, MAX_REPEATS)) as usize
     }
 
-    /// Returns whether it gets a run in `round` of `rounds`, which count from 1. Its runs are spread over
+    /// Returns whether the cell gets a run in `round` of `rounds`, which count from 1. Its runs are spread over
     /// all rounds, so that they meet different loads of the machine.
     fn is_due(&self, round: usize, rounds: usize, repeats: Option<u32>) -> bool {
         let due_runs = (round * self.wanted_runs(repeats)).div_ceil(rounds);

@@ -24,8 +24,12 @@ from .scenario import DRAIN_S, Fault, Run, Scenario
 
 # With more lag, a run measures the machine. The limits are half of the shortest mean service time, and the
 # shortest timeout of a drawn scenario.
-MAX_SEND_LAG_P99_S, MAX_LAG_S = 0.025, 0.25
-SERVER_STARTUP_S, PROXY_STARTUP_S, NFT_STARTUP_S = 0.5, 4, 0.02
+MAX_SEND_LAG_P99_S = 0.025
+MAX_LAG_S = 0.25
+# How long a server, the proxy and the firewall command `nft` need to start.
+SERVER_STARTUP_S = 0.5
+PROXY_STARTUP_S = 4
+NFT_STARTUP_S = 0.02
 # The traffic starts at a random phase of the proxy's timers, whose intervals are at most this long.
 LONGEST_INTERVAL_S = 10
 MAX_OPEN_FILES = 16000
@@ -33,11 +37,14 @@ STOP_SIGNALS = {"kill": signal.SIGKILL, "terminate": signal.SIGTERM, "hang": HAN
 
 
 class Event(NamedTuple):
+    """A step of a fault, at a time after the start of the traffic."""
+
     at_s: float
     action: Callable[[], None]
 
 
 def is_lagging(send_lags_s: list[float], proxy_lag_s: float, fault_lag_s: float) -> bool:
+    """Returns whether a request, a response of the proxy or a fault was so late that the run is invalid."""
     if rig.quantile(send_lags_s, 0.99) > MAX_SEND_LAG_P99_S:
         return True
     return max(*send_lags_s, proxy_lag_s, fault_lag_s) > MAX_LAG_S
@@ -58,6 +65,8 @@ def kill_process_group(leader: int):
 
 
 class Experiment:
+    """One run of a scenario, with its servers, its proxy and its clients in separate processes."""
+
     def __init__(self, scenario: Scenario, processes: rig.Processes):
         self.scenario, self.processes = scenario, processes
         self.hosts = scenario.fleet.list_hosts()
@@ -73,6 +82,7 @@ class Experiment:
         return process
 
     def start_server(self, index: int):
+        """Starts a server, and first kills any earlier process of that server."""
         if predecessor := self.servers.get(index):
             predecessor.kill()
             predecessor.join()
@@ -96,6 +106,7 @@ class Experiment:
         return proxy
 
     def plan_firewall(self, fault: Fault, table: str) -> Iterator[Event]:
+        """Yields the events that drop the packets of a fault's servers, with an nftables table of this name."""
         ips = ",".join(self.hosts[index].ip for index in fault.servers)
         chance = f"numgen random mod 1000 < {round(1000 * fault.share)}" if fault.kind == "loss" else ""
         rules = f"ip saddr {{{ips}}} {chance} drop; ip daddr {{{ips}}} {chance} drop;"
@@ -104,6 +115,7 @@ class Experiment:
         yield Event(fault.end_s, partial(run_nft, f"delete table ip {table}"))
 
     def plan_signals(self, fault: Fault, index: int) -> Iterator[Event]:
+        """Yields the events with which a fault stops, pauses and restarts the process of one server."""
         send, restart = partial(self.signal_server, index), partial(self.start_server, index)
         if fault.kind in STOP_SIGNALS:
             yield Event(fault.at_s, partial(send, STOP_SIGNALS[fault.kind]))
@@ -136,6 +148,7 @@ class Experiment:
         return sorted(events, key=lambda event: event.at_s)
 
     def run(self) -> Run | None:
+        """Starts all processes and injects the faults. Returns None if the machine lagged."""
         for index in range(len(self.hosts)):
             self.start_server(index)
         time.sleep(SERVER_STARTUP_S)
@@ -150,6 +163,7 @@ class Experiment:
 
         fault_lag_s = 0
         for event in self.plan_faults():
+            # The clients can finish before the fault is due.
             if receiver.poll(max(0, self.start + event.at_s - rig.now())):
                 break
             event.action()

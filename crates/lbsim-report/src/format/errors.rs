@@ -32,24 +32,31 @@ pub fn render_all(base: Source, sweep: Source, errors: &[ConfigError]) -> String
     if errors.iter().all(|error| error.origin.is_option()) {
         return format!("{}\n", texts.trim_end());
     }
+
     let count = number::pluralize(errors.len() as u64, "error");
-    format!("{texts}{}: {count}\n", sweep.0.display())
+    let (path, _) = sweep;
+    format!("{texts}{}: {count}\n", path.display())
 }
 
 /// Converts an error in the value of the command-line option `option` to a message for the user.
 /// Unlike an error in a file, the message quotes no source line.
 pub fn option_error(option: &str, error: &ConfigError) -> UserError {
     let error = with_hint(error);
-    let problem = if error.key.is_empty() {
+    let mut message = if error.key.is_empty() {
         UserError::new(error.problem.clone())
     } else if option.strip_prefix("--") == Some(&error.key) {
         UserError::new(error.problem.clone()).context(option)
     } else {
         UserError::new(error.to_string()).context(option)
     };
-    let allowed = error.allowed.map(|allowed| format!("allowed: {allowed}"));
-    let problem = allowed.into_iter().fold(problem, UserError::with_note);
-    error.fix.into_iter().fold(problem, UserError::with_help)
+
+    if let Some(allowed) = error.allowed {
+        message = message.with_note(format!("allowed: {allowed}"));
+    }
+    if let Some(fix) = error.fix {
+        message = message.with_help(fix);
+    }
+    message
 }
 
 /// Returns the name and the text of the file or the `--set` argument that contains `error`. If the
@@ -163,10 +170,12 @@ mod tests {
                  workload.arrivals.poisson.rate = '1/s'\n\
                  servers = [{{ count = 4, concurrency = 2, service_time.constant.mean = '1ms' }}]"
             );
+
             let file = ("x.toml".as_ref(), &*text);
             let errors = errors(&text);
             let terminal = crate::format::style::plain(&render_all(file, file, &errors));
             let json = document(file, file, &errors).to_string();
+
             assert!(terminal.contains(&format!("2 | {line}")), "{terminal}");
             assert!(terminal.contains(typo) && json.contains(typo), "{terminal}");
             assert!(!terminal.contains('#'), "{terminal}");
@@ -178,6 +187,7 @@ mod tests {
         let text = "name = \"x\"\nduration = \"1s\"\n\"sp\u{e9}ed\" = 1\nseed = \"\"\"\n1\"\"\"\n";
         let file = ("x.toml".as_ref(), text);
         let json = document(file, file, &errors(text));
+        // A position is the line and the column of the start, and then those of the end.
         for (title, expected) in [
             ("servers: is missing", [None; 4]),
             ("sp\u{e9}ed: unknown key", [3, 1, 3, 8].map(Some)),

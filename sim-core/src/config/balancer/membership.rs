@@ -52,7 +52,8 @@ settings! {
     }
 }
 
-/// Marks the default end of `seeds` until [`MembershipConfig::with_default_seeds`] replaces it.
+/// Stands for the end of `seeds` if the file names none, until the number of load balancers is known and
+/// [`MembershipConfig::with_default_seeds`] replaces it.
 const DEFAULT_SEEDS_END: u32 = u32::MAX;
 
 impl MembershipConfig {
@@ -69,6 +70,7 @@ impl MembershipConfig {
         let message = ErrorMessage::new("is an empty range, so no load balancer could join")
             .help("the end is excluded, so \"0..1\" selects only load balancer 0");
         checker.check(seeds.start < seeds.end, "seeds", &["nodes.count"], message);
+
         let nodes = checker.limits.nodes;
         let message = ErrorMessage::new("includes load balancers that do not exist")
             .allowed(format!("IDs within 0..{nodes}"));

@@ -49,7 +49,8 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
         }
     }
 
-    /// Overwrites a server's known state with its true state, regardless of versions.
+    /// Overwrites a server's known state with its true state, regardless of versions. Only a view with
+    /// perfect information does this.
     pub(crate) fn set_ground_truth(&mut self, heartbeat: &Heartbeat, is_up: bool) {
         self.change(ServerId(heartbeat.server), |view| {
             view.set_ground_truth(heartbeat, is_up);
@@ -95,7 +96,8 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
         self.change(server, |view| view.unblock(server, reasons))
     }
 
-    /// Makes exactly these reasons ineffective, replacing any earlier waiver.
+    /// Makes exactly these reasons ineffective for all servers, as panic mode does. This replaces any earlier
+    /// waiver.
     pub(crate) fn waive(&mut self, reasons: BlockReasons) {
         for server in self.view.waive(reasons) {
             self.notify(server);
