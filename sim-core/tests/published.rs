@@ -201,6 +201,7 @@ fn weighted_round_robin_follows_weights_and_load() {
                 "{policy}: {actual} of {server}, not {share}"
             );
         }
+
         let picks = node.choices(800);
         let longest = picks.chunk_by(|a, b| a == b).map(<[u32]>::len).max();
         assert!(
@@ -339,6 +340,7 @@ fn random_draws_of_haproxy_break_ties_and_stop_at_a_full_winner() {
         40_000,
         "the busier",
     );
+
     // In-flight counts are equal, but server 0 has the higher request rate in this second.
     node.set_in_flight(&[0, 0]);
     for server in [0, 0, 0, 1] {
@@ -351,9 +353,11 @@ fn random_draws_of_haproxy_break_ties_and_stop_at_a_full_winner() {
         40_000,
         "the one with the higher rate",
     );
+
     // Two seconds later the rates are 0: the later draw wins.
     node.at_ns = 2 * SECOND;
     assert_share(node.share(0, 40_000), ring_fraction, 40_000, "equal again");
+
     let gated = "{ haproxy_random = { draws = 1, capacity_gate = true } }";
     let mut node = Node::new(gated, &[1.0; 2]);
     node.set_in_flight(&[4, 0]);

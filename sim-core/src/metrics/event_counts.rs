@@ -71,6 +71,7 @@ mod tests {
         let hang = "faults = [{ at = '0.1s', crash = { servers = '100%', mode = 'hang' } }]";
         let errors = "faults = [{ at = '0.1s', fail_fast.servers = '100%' }]";
         let ejection = "outlier_detection = { consecutive_failures = 1, max_ejected = 0.5 }";
+
         for (cause, keys, counter, expected) in [
             (stuck, "servers.0.backlog = 0", Counter::FullServer, 200),
             (stuck, "max_requests = 1", Counter::OverLimit, 200),

@@ -64,6 +64,7 @@ mod tests {
         );
         let added = "at = '1s', add = {} }, { at = '2s', remove.servers = '100..101'";
         let second = "at = '1s', crash = {} }, { at = '1s', for = '1s', slow.servers = '1..2'";
+
         for (fault, used_id, expected) in [
             ("at = '1s', crash.servers = '1..3'", 0, &[0][..]),
             ("at = '1s', crash.servers = '1..3'", 2, &[]),
@@ -84,6 +85,7 @@ mod tests {
                 ..RunResult::default()
             };
             result.servers[used_id].arrived_dead = 1;
+
             let found = find_faults_on_unused_servers(&scenario, &result);
             assert_eq!(found, expected, "{fault}, with server {used_id}");
         }

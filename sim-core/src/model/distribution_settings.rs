@@ -403,12 +403,14 @@ mod tests {
             ..Default::default()
         };
         let Moments { mean_ns, cv } = percentiles.moments();
+
         let sigma = libm::log1p(cv * cv).sqrt();
         let median_ns = mean_ns * libm::exp(-0.5 * sigma * sigma);
         assert!((median_ns / 42e6 - 1.0).abs() < 1e-12, "{median_ns}");
         // 2.326 is the z-score of the 99th percentile.
         let p99_ns = median_ns * libm::exp(2.326_347_874 * sigma);
         assert!((p99_ns / 300e6 - 1.0).abs() < 1e-9, "{p99_ns}");
+
         // The mean and either percentile must give the same distribution.
         let stated = Percentiles {
             mean_ns: Some(mean_ns),

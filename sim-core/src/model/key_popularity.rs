@@ -243,8 +243,10 @@ mod tests {
             for _ in 0..DRAWS {
                 seen[sampler.draw(&mut draws) as usize] += 1;
             }
+
             let weight = |key: u64| libm::pow((key + 1) as f64, -exponent);
             let total: f64 = (0..count).map(weight).sum();
+
             // Keys are in order of popularity, so the rare ones are adjacent.
             let mut chi = 0.0;
             let mut cells = 0_u32;
@@ -259,6 +261,7 @@ mod tests {
                     (rest, expected_rest) = (0.0, 0.0);
                 }
             }
+
             // By Fisher's approximation, `z` is nearly standard normal.
             let z = (2.0 * chi).sqrt() - (2.0 * f64::from(cells.max(2)) - 3.0).sqrt();
             assert!(
@@ -327,6 +330,7 @@ mod tests {
                 hottest += u32::from(key == 0);
                 first += u32::from(key < 1_000_000);
             }
+
             // Sums k^-s over 1..=n: the first thousand terms exactly, and the rest as an integral.
             let sum = |n: f64| {
                 let head: f64 = (1..=1_000)
@@ -336,6 +340,7 @@ mod tests {
                 head + tail.integral(n + 0.5) - tail.integral(1_000.5)
             };
             let all = sum(MAX_KEYS as f64);
+
             for (observed, share) in [(hottest, 1.0 / all), (first, sum(1e6) / all)] {
                 let expected = f64::from(DRAWS) * share;
                 let spread = (expected * (1.0 - share)).sqrt();

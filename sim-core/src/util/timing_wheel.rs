@@ -400,6 +400,7 @@ mod tests {
             let mut wheel = TimingWheel::<u32>::new(slots);
             let mut model = BTreeMap::<u64, Vec<u32>>::new();
             let mut tick = 0;
+
             for id in 0..3_000 {
                 let due = tick
                     + match rng.random_range(0..10) {
@@ -417,6 +418,7 @@ mod tests {
                 for record in records {
                     wheel.push(due, record);
                 }
+
                 if rng.random_bool(0.3) {
                     let next = wheel.next_due();
                     assert_eq!(next, model.keys().next().copied(), "seed {seed}");

@@ -76,6 +76,7 @@ mod tests {
             (900, "policy = 'random'\non_no_server = 'queue'", queue(100, 1_000, false)),
             (900, "policy.haproxy.capacity_gate = true", OnNoServer::Reject),
         ];
+
         for (service_ms, keys, expected) in rows {
             let text = format!(
                 "{keys}\nworkload.arrivals.poisson.rate = '50%'\n\

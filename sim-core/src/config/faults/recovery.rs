@@ -201,6 +201,7 @@ mod tests {
         let probe = "servers.0.liveness = { interval = '10s', restart = '7s' }";
         let checks = "health_checks = { interval = '30s', fall = 2, rise = 5 }";
         let ejection = "outlier_detection = {}";
+
         #[rustfmt::skip]
         let rows = [
             (crash, &[slow][..], 60),
@@ -236,6 +237,7 @@ mod tests {
             (crash, &["outlier_detection.interval = '50s'"], 50),
             (crash, &["policy = { nginx.fail_timeout = '40s' }"], 40),
         ];
+
         for (fault, keys, expected_s) in rows {
             let keys = format!("{}\nfaults = [{{ {fault} }}]", keys.join("\n"));
             let scenario = base_scenario_with(&keys);

@@ -46,6 +46,7 @@ mod tests {
         let serving = (true, Lifecycle::Serving);
         let down = (false, Lifecycle::Serving);
         let draining = (true, Lifecycle::Draining);
+
         for (servers, ratio_ppm, queued_while_idle) in [
             (
                 vec![(2, 4, serving), (1, 0, serving), (2, 0, serving)],
@@ -69,6 +70,7 @@ mod tests {
             let servers: Vec<ServerSnapshot> = servers.into_iter().map(server).collect();
             let mut result = SpreadResult::default();
             record(&servers, false, &mut result);
+
             let loaded = u64::from(ratio_ppm > 0);
             let expected = SpreadResult {
                 samples: 1,

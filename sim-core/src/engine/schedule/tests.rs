@@ -71,6 +71,7 @@ fn schedules_with_every_system_have_no_ambiguity() {
 fn every_system_gives_the_same_result_on_several_threads() {
     let pool = rayon::ThreadPoolBuilder::new().num_threads(3).build();
     let pool = pool.expect("threads");
+
     for changes in [
         ALL_FEATURES,
         WITH_REGISTRY,
@@ -96,6 +97,7 @@ fn every_system_gives_the_same_result_on_several_threads() {
             };
             simulate(&scenario, 0, options, &|_| {}).expect("a readable trace")
         };
+
         let expected = run(1);
         assert!(expected.total.arrived > 1_000, "{changes}");
         assert!(pool.install(|| run(3)) == expected, "{changes}");

@@ -179,6 +179,7 @@ mod tests {
             let scenario = base_scenario_with(&format!("outlier_detection = {{ {settings} }}"));
             let config = scenario.health.outlier_detection.expect("given");
             let mut counters = FailureCounters::new(&config, 1);
+
             let record = |(at_ns, outcome)| {
                 let failure = match outcome {
                     'a' => Some(FailureKind::Failed),

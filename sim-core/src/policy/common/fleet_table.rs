@@ -117,6 +117,7 @@ mod tests {
             };
             (View::new(&context, true), FleetTable::new(&context, build))
         });
+
         for (server, reasons) in [
             (0, BlockReasons::CHECKS_FAILED),
             (1, BlockReasons::DRAINING),
@@ -137,6 +138,7 @@ mod tests {
                 table.get(&candidates(view, 0, None));
             }
         }
+
         let expected = [&[0, 1, 2][..], &[0, 1, 2, 4], &[0, 1, 4]];
         assert_eq!(*builds.lock().unwrap(), expected);
     }

@@ -86,18 +86,21 @@ mod tests {
                 interval_ns: target_ns + rng.random_range(1..30),
             };
             let mut state = CoDelState::default();
+
             let mut min_delay_ns = 0;
             let mut interval_time_ns = 0;
             let mut reset_delay = true;
             let mut overloaded = false;
             let mut now_ns = 0;
             let mut max_wait_ns = 1;
+
             for step in 0..500 {
                 now_ns += rng.random_range(0..5);
                 if rng.random_bool(0.05) {
                     max_wait_ns = rng.random_range(1..40);
                 }
                 let wait_ns = rng.random_range(max_wait_ns / 2..=max_wait_ns);
+
                 if now_ns > interval_time_ns && !reset_delay {
                     reset_delay = true;
                     interval_time_ns = now_ns + codel.interval_ns;
@@ -110,6 +113,7 @@ mod tests {
                     wait_ns.min(min_delay_ns)
                 };
                 reset_delay = false;
+
                 let sheds = state.should_shed(codel, now_ns, wait_ns);
                 assert_eq!(sheds, expected, "seed {seed}, step {step}");
                 shed += u32::from(sheds);

@@ -105,6 +105,7 @@ fn random_operations_agree_with_a_linear_scan() {
     let mut rng = stream(1, 0, Purpose::Policy, 0);
     let mut heap = LazyMinHeap::new(vec![0; SERVERS as usize]);
     let mut keys = [None; SERVERS as usize];
+
     for step in 0..20_000 {
         let server = rng.random_range(0..SERVERS);
         if rng.random_bool(0.8) {
@@ -126,6 +127,7 @@ fn random_operations_agree_with_a_linear_scan() {
                 heap.advance_rank(id, rng.random_range(1..9));
             }
         }
+
         assert!(heap.entries.len() <= MAX_ENTRIES_PER_SERVER * SERVERS as usize);
         assert!(heap.entries.iter().all(|entry| entry.0.key() < heap.limit));
         for (id, key) in (0..).zip(keys) {
