@@ -32,7 +32,8 @@ def enter_network_namespace():
 def record(main, cells):
     """Runs `main(cell, run)` with the arguments CELL RUN, in a network namespace of its own."""
     if len(sys.argv) != 3 or sys.argv[1] not in cells or not sys.argv[2].isdigit():
-        sys.exit(f"usage: {sys.argv[0]} CELL RUN\nRUN is a number, and CELL is one of: {', '.join(cells)}")
+        module = sys.modules["__main__"].__spec__.name
+        sys.exit(f"usage: python3 -m {module} CELL RUN\nRUN is a number, and CELL is one of: {', '.join(cells)}")
     cell, run = sys.argv[1], int(sys.argv[2])
     enter_network_namespace()
     random.seed(f"{cell} {run}")
@@ -166,6 +167,10 @@ class Processes(contextlib.ExitStack):
         with tempfile.NamedTemporaryFile("w", dir=self.directory, delete=False) as file:
             file.write("global\n nbthread 1\n maxconn 2000\n" + config)
         return self.start("haproxy", "-db", "-f", file.name, stderr=None)
+
+    def start_envoy(self, config):
+        options = ["--concurrency", 1, "--disable-hot-restart", "--log-level", "critical"]
+        return self.start("envoy", *options, "--config-yaml", config, stderr=None)
 
 
 def apply_firewall_rules(*rules):

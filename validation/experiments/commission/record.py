@@ -1,5 +1,7 @@
 """The commissioned load balancer as a real program. It needs only Python.
 
+Usage: python3 -m commission.record CELL RUN.
+
 A client, the load balancers and the servers use TCP, and heartbeats use UDP, all in one process. The program
 was written from the commission's text, without lbsim's code. That text leaves these choices open:
 
@@ -9,7 +11,7 @@ was written from the commission's text, without lbsim's code. That text leaves t
 - A server has failed after three intervals without a heartbeat.
 
 One rule comes from lbsim: a server that refuses a connection counts as the slowest until its next heartbeat.
-The rows of the cells with a crash go to commission_crash.csv, and all other rows go to commission.csv.
+The rows of the cells with a crash go to crash.csv, and all other rows go to measured.csv.
 """
 
 import asyncio
@@ -22,7 +24,9 @@ import typing
 
 import rig
 
-SERVERS, CONCURRENCY, SERVICE_S = 40, 4, 0.2
+SERVERS = 40
+CONCURRENCY = 4
+SERVICE_S = 0.2
 TIMEOUT_S = 10
 MISSED_HEARTBEATS = 3
 
@@ -61,7 +65,9 @@ class Lines(asyncio.Protocol):
     """Calls `handle` with the connection and the words of each line, and `on_close` when the connection ends."""
 
     def __init__(self, handle, on_close=None):
-        self.handle, self.on_close, self.rest = handle, on_close, b""
+        self.handle = handle
+        self.on_close = on_close
+        self.rest = b""
 
     def connection_made(self, transport):
         self.transport = transport
@@ -81,7 +87,8 @@ class Listener:
     """Accepts connections on a free port, and passes their lines to `handle`."""
 
     def __init__(self, handle):
-        self.handle, self.accepted = handle, []
+        self.handle = handle
+        self.accepted = []
 
     async def start(self):
         """Opens the port, and returns its address."""
@@ -106,8 +113,12 @@ async def connect(address, handle, on_close=None):
 
 class Server:
     def __init__(self, index):
-        self.index, self.active, self.queue, self.has_failed = index, 0, collections.deque(), False
-        self.latencies_s, self.mean_s = [], 0.0
+        self.index = index
+        self.active = 0
+        self.queue = collections.deque()
+        self.has_failed = False
+        self.latencies_s = []
+        self.mean_s = 0.0
         self.listener = Listener(self.receive)
 
     def fail(self, fault):
@@ -127,6 +138,7 @@ class Server:
     def finish(self, connection, request, arrived_at):
         if self.has_failed:
             return
+
         self.active -= 1
         self.latencies_s.append(rig.now() - arrived_at)
         connection.write(request + b" ok\n")
@@ -136,7 +148,9 @@ class Server:
         if self.has_failed:
             return
         if self.latencies_s:
-            self.mean_s, self.latencies_s = sum(self.latencies_s) / len(self.latencies_s), []
+            self.mean_s = sum(self.latencies_s) / len(self.latencies_s)
+            self.latencies_s = []
+
         for inbox in inboxes:
             udp.sendto(json.dumps([self.index, self.active, self.mean_s]).encode(), inbox)
         call_later(interval_s, self.send_heartbeats, udp, inboxes, interval_s)
@@ -145,9 +159,17 @@ class Server:
 class Balancer(asyncio.DatagramProtocol):
     def __init__(self, cell, addresses):
         self.failure_timeout_s = MISSED_HEARTBEATS * cell.interval_s
-        self.avoids_refusing_servers, self.addresses = cell.avoids_refusing_servers, addresses
-        self.active, self.latency_s, self.heard_at = [0] * SERVERS, [0.0] * SERVERS, [rig.now()] * SERVERS
-        self.by_latency, self.in_flight, self.connections = random.sample(range(SERVERS), SERVERS), {}, {}
+        self.avoids_refusing_servers = cell.avoids_refusing_servers
+        self.addresses = addresses
+
+        # The view of each server.
+        self.active = [0] * SERVERS
+        self.latency_s = [0.0] * SERVERS
+        self.heard_at = [rig.now()] * SERVERS
+        self.by_latency = random.sample(range(SERVERS), SERVERS)
+
+        self.connections = {}  # by server
+        self.in_flight = {}  # the client, the server and the timer of each request
         self.tasks = []  # The event loop holds only weak references to its tasks.
 
     async def open_connection(self, server):
@@ -170,16 +192,21 @@ class Balancer(asyncio.DatagramProtocol):
     def select(self):
         """Returns a server by availability, then capacity, then the lowest latency, or None."""
         oldest = rig.now() - self.failure_timeout_s
-        eligible = (s for s in self.by_latency if self.heard_at[s] > oldest and self.active[s] < CONCURRENCY)
-        return next(eligible, None)
+        for server in self.by_latency:
+            if self.heard_at[server] > oldest and self.active[server] < CONCURRENCY:
+                return server
+        return None
 
     def route(self, client, request):
         server = self.select()
         if server is None:
             client.write(request + b" rejected\n")
             return
+
         self.active[server] += 1
-        self.in_flight[request] = client, server, call_later(TIMEOUT_S, self.respond, None, request, b"timeout")
+        timer = call_later(TIMEOUT_S, self.respond, None, request, b"timeout")
+        self.in_flight[request] = client, server, timer
+
         if server in self.connections:
             self.connections[server].write(request + b"\n")
         else:
@@ -204,54 +231,91 @@ class Balancer(asyncio.DatagramProtocol):
             client.write(request + b" " + status + b"\n")
 
 
+class Client:
+    """Sends each request to a random load balancer, and measures the requests after the warm-up."""
+
+    def __init__(self):
+        self.connections = []
+        self.sent_at = {}  # of the measured requests that are in flight
+        self.statuses = collections.Counter()
+        self.latencies_ms = []
+        self.lags_ms = []
+
+    async def open_connection(self, address):
+        self.connections.append(await connect(address, self.record_response))
+
+    def record_response(self, _connection, request, status):
+        if request not in self.sent_at:
+            return
+
+        self.statuses[status] += 1
+        latency_s = rig.now() - self.sent_at.pop(request)
+        if status in (b"ok", b"timeout"):
+            self.latencies_ms.append(1000 * latency_s)
+
+    async def run(self, cell):
+        """Sends Poisson arrivals, and waits for the responses to the measured requests."""
+        rate_per_s = cell.load * SERVERS * CONCURRENCY / SERVICE_S
+        start = rig.now()
+        due_s = 0.0
+        number = 0
+        while (due_s := due_s + random.expovariate(rate_per_s)) < cell.duration_s:
+            if start + due_s > rig.now():
+                await rig.sleep_until(start + due_s)
+
+            number += 1
+            if due_s >= cell.warmup_s:
+                self.sent_at[b"%d" % number] = rig.now()
+                self.lags_ms.append(1000 * (rig.now() - start - due_s))
+            random.choice(self.connections).write(b"%d\n" % number)
+
+        while self.sent_at:
+            await asyncio.sleep(0.1)
+
+    def summarize(self):
+        return {
+            "requests": self.statuses.total(),
+            "errors": self.statuses.total() - self.statuses[b"ok"],
+            "refused": self.statuses[b"refused"],
+            "lost": self.statuses[b"lost"],
+            "rejected": self.statuses[b"rejected"],
+            "timed_out": self.statuses[b"timeout"],
+            "latency_ms_mean": sum(self.latencies_ms) / len(self.latencies_ms),
+            "latency_ms_p99": rig.quantile(self.latencies_ms, 0.99),
+            "send_lag_ms_p99": rig.quantile(self.lags_ms, 0.99),
+        }
+
+
+async def start_balancer(cell, server_addresses):
+    """Starts a load balancer, and returns its addresses for heartbeats and for requests."""
+    loop = asyncio.get_running_loop()
+    inbox, balancer = await loop.create_datagram_endpoint(lambda: Balancer(cell, server_addresses), ("127.0.0.1", 0))
+    for server in range(SERVERS):
+        await balancer.open_connection(server)
+    return inbox.get_extra_info("sockname"), await Listener(balancer.route).start()
+
+
 async def main(name, run):
-    cell, loop = CELLS[name], asyncio.get_running_loop()
-    sent_at, statuses, latencies_ms, lags_ms = {}, collections.Counter(), [], []
-
-    def record_response(_connection, request, status):
-        if request in sent_at:
-            statuses[status] += 1
-            latency_s = rig.now() - sent_at.pop(request)
-            if status in (b"ok", b"timeout"):
-                latencies_ms.append(1000 * latency_s)
-
+    cell = CELLS[name]
     servers = [Server(index) for index in range(SERVERS)]
-    addresses, inboxes, fronts = [await server.listener.start() for server in servers], [], []
+    server_addresses = [await server.listener.start() for server in servers]
+
+    client = Client()
+    inboxes = []
     for _ in range(cell.balancers):
-        inbox, balancer = await loop.create_datagram_endpoint(lambda: Balancer(cell, addresses), ("127.0.0.1", 0))
-        for server in range(SERVERS):
-            await balancer.open_connection(server)
-        inboxes.append(inbox.get_extra_info("sockname"))
-        fronts.append(await connect(await Listener(balancer.route).start(), record_response))
+        inbox, address = await start_balancer(cell, server_addresses)
+        inboxes.append(inbox)
+        await client.open_connection(address)
+
     udp = socket.socket(type=socket.SOCK_DGRAM)
     for server in servers:
         call_later(random.random() * cell.interval_s, server.send_heartbeats, udp, inboxes, cell.interval_s)
     if cell.fault:
         call_later(cell.fault_at_s, servers[0].fail, cell.fault)
-    start, due_s, number = rig.now(), 0.0, 0
-    while (due_s := due_s + random.expovariate(cell.load * SERVERS * CONCURRENCY / SERVICE_S)) < cell.duration_s:
-        if start + due_s > rig.now():
-            await rig.sleep_until(start + due_s)
-        number += 1
-        if due_s >= cell.warmup_s:
-            sent_at[b"%d" % number] = rig.now()
-            lags_ms.append(1000 * (rig.now() - start - due_s))
-        random.choice(fronts).write(b"%d\n" % number)
-    while sent_at:
-        await asyncio.sleep(0.1)
-    rig.print_rows(
-        name,
-        run,
-        requests=statuses.total(),
-        errors=statuses.total() - statuses[b"ok"],
-        refused=statuses[b"refused"],
-        lost=statuses[b"lost"],
-        rejected=statuses[b"rejected"],
-        timed_out=statuses[b"timeout"],
-        latency_ms_mean=sum(latencies_ms) / len(latencies_ms),
-        latency_ms_p99=rig.quantile(latencies_ms, 0.99),
-        send_lag_ms_p99=rig.quantile(lags_ms, 0.99),
-    )
+
+    await client.run(cell)
+    rig.print_rows(name, run, **client.summarize())
 
 
-rig.record(main, CELLS)
+if __name__ == "__main__":
+    rig.record(main, CELLS)

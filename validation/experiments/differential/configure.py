@@ -2,6 +2,8 @@
 
 import json
 
+from envoy_config import build_endpoint, build_extension, build_listener
+
 from .scenario import PROXY_IP, PROXY_PORT, SERVER_PORT, Envoy, Fleet, Haproxy, Nginx, Scenario
 
 HAPROXY_BALANCE = {
@@ -107,18 +109,10 @@ def build_message(**fields) -> dict:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def build_extension(name: str, kind: str, **fields) -> dict:
-    return {"name": name, "typed_config": {"@type": f"type.googleapis.com/envoy.extensions.{kind}", **fields}}
-
-
-def build_address(ip: str, port: int) -> dict:
-    return {"address": {"socket_address": {"address": ip, "port_value": port}}}
-
-
 def build_envoy_cluster(proxy: Envoy, fleet: Fleet) -> dict:
     levels = {}
     for host in fleet.list_hosts():
-        endpoint = {"endpoint": build_address(host.ip, SERVER_PORT), "load_balancing_weight": host.weight}
+        endpoint = build_endpoint(host.ip, SERVER_PORT, load_balancing_weight=host.weight)
         levels.setdefault(int(host.is_backup), []).append(endpoint)
     endpoints = [{"priority": priority, "lb_endpoints": level} for priority, level in levels.items()]
 
@@ -178,18 +172,11 @@ def build_envoy_route(proxy: Envoy) -> dict:
             retry_host_predicate=[predicate] if retries.previous_hosts else None,
             host_selection_retry_max_attempts=retries.previous_hosts,
         )
-    return {"match": {"prefix": "/"}, "route": route}
+    return route
 
 
 def configure_envoy(proxy: Envoy, fleet: Fleet) -> str:
-    manager = build_extension(
-        "http",
-        "filters.network.http_connection_manager.v3.HttpConnectionManager",
-        stat_prefix="http",
-        route_config={"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": [build_envoy_route(proxy)]}]},
-        http_filters=[build_extension("router", "filters.http.router.v3.Router")],
-    )
-    listener = build_address(PROXY_IP, PROXY_PORT) | {"filter_chains": [{"filters": [manager]}]}
+    listener = build_listener(PROXY_IP, PROXY_PORT, build_envoy_route(proxy), stat_prefix="http")
     resources = {"listeners": [listener], "clusters": [build_envoy_cluster(proxy, fleet)]}
     return json.dumps({"static_resources": resources}, indent=1) + "\n"
 

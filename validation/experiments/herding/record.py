@@ -1,6 +1,6 @@
-"""Measures real load balancers that route by periodic load reports. Prints rows of herding.csv.
+"""Measures real load balancers that route by periodic load reports. Prints rows of measured.csv.
 
-Usage: herding.py CELL RUN. A run takes 70 s. herding.toml has the same fleet for lbsim.
+Usage: python3 -m herding.record CELL RUN. A run takes 70 s. scenario.toml has the same fleet for lbsim.
 It needs the program of the cell: `haproxy`, `envoy`, or `pip install --no-deps sglang-router`.
 """
 
@@ -9,114 +9,164 @@ import contextlib
 import json
 import random
 import sys
+import typing
 
 import rig
+from envoy_config import build_endpoint, build_extension, build_listener
 
-INTERVAL_S, WARMUP_S, DURATION_S, TIMEOUT_S = 2, 12, 64, 40
-RATE_PER_S, SERVICE_S = 108.8, 0.2
-WEIGHTS = {  # What the agent of a server reports. HAProxy's weights end at 256.
-    "idle": lambda server: max(1, 100 - 100 * server.load // server.concurrency),
-    "latency": lambda server: max(1, min(256, int(25600 / max(1, server.latency_ms())))),
+SERVER_SPEEDS = [1.0] * 5 + [0.6] * 5
+CONCURRENCY = 4
+SERVICE_S = 0.2
+RATE_PER_S = 108.8
+REPORT_INTERVAL_S = 2
+STARTUP_S = 2.5
+WARMUP_S = 12
+DURATION_S = 64
+TIMEOUT_S = 40
+MAX_HAPROXY_WEIGHT = 256
+
+
+def weigh_by_idle_workers(server):
+    return max(1, 100 - 100 * server.load // server.concurrency)
+
+
+def weigh_by_latency(server):
+    """A server has the highest weight up to a latency of 100 ms."""
+    weight = int(100 * MAX_HAPROXY_WEIGHT / max(1, server.latency_ms()))
+    return max(1, min(MAX_HAPROXY_WEIGHT, weight))
+
+
+class Cell(typing.NamedTuple):
+    program: typing.Literal["haproxy", "envoy", "sglang"]
+    balancers: int
+    algorithm: str
+    weigh: typing.Callable[[rig.Server], int] | None = None  # what the agent of a server reports to HAProxy
+    is_pushed: bool = False  # whether all load balancers get a report at the same moment
+
+
+CELLS = {
+    "haproxy-roundrobin": Cell("haproxy", 16, "roundrobin"),
+    "haproxy-random-idle-poll": Cell("haproxy", 16, "random(1)", weigh_by_idle_workers),
+    "haproxy-random-idle-push": Cell("haproxy", 16, "random(1)", weigh_by_idle_workers, is_pushed=True),
+    "haproxy-roundrobin-idle-poll": Cell("haproxy", 16, "roundrobin", weigh_by_idle_workers),
+    "haproxy-leastconn": Cell("haproxy", 16, "leastconn"),
+    "haproxy-leastconn-latency-push": Cell("haproxy", 16, "leastconn", weigh_by_latency, is_pushed=True),
+    "envoy-wrr": Cell("envoy", 4, "client_side_weighted_round_robin"),
+    "sglang-1": Cell("sglang", 1, "power_of_two"),
+    "sglang-8": Cell("sglang", 8, "power_of_two"),
 }
-CELLS = {  # load balancers, algorithm, weight, whether all get a report at the same moment
-    "haproxy-roundrobin": (16, "roundrobin", None, False),
-    "haproxy-random-idle-poll": (16, "random(1)", "idle", False),
-    "haproxy-random-idle-push": (16, "random(1)", "idle", True),
-    "haproxy-roundrobin-idle-poll": (16, "roundrobin", "idle", False),
-    "haproxy-leastconn": (16, "leastconn", None, False),
-    "haproxy-leastconn-latency-push": (16, "leastconn", "latency", True),
-    "envoy-wrr": (4, "client_side_weighted_round_robin", None, False),
-    "sglang-1": (1, "power_of_two", None, False),
-    "sglang-8": (8, "power_of_two", None, False),
-}
-# The interval of the startup checks is also that of the router's polls of the load.
-SGLANG = """from sglang_router.router import Router, RouterArgs
-Router.from_args(RouterArgs(host={0!r}, port=80, prometheus_host={0!r}, prometheus_port=81, log_level="error",
-    policy={1!r}, worker_startup_check_interval={2}, worker_urls={3})).start()"""
 
 
-async def start_agent(server, weight, is_pushed):
-    """To push, the agent holds each check until the server's next heartbeat."""
-    phase = random.uniform(0, INTERVAL_S)
+async def start_agent(server, cell):
+    """Responds to HAProxy's agent checks. To push, the agent holds each check until the server's next heartbeat."""
+    phase_s = random.uniform(0, REPORT_INTERVAL_S)
 
-    async def report(_, writer):
+    async def report(_reader, writer):
         with contextlib.suppress(asyncio.CancelledError):
-            if is_pushed:
-                await asyncio.sleep((phase - rig.now()) % INTERVAL_S)
-            writer.write(b"%d%%\n" % weight(server))
+            if cell.is_pushed:
+                await asyncio.sleep((phase_s - rig.now()) % REPORT_INTERVAL_S)
+            writer.write(b"%d%%\n" % cell.weigh(server))
         writer.close()
 
     await asyncio.start_server(report, server.ip, 8001)
 
 
 async def report_orca(server):
-    """Responses carry the utilization and the throughput of the last whole second."""
+    """Makes the responses carry the utilization and the throughput of the last whole second, for Envoy."""
     await asyncio.sleep(random.random())
     while True:
         await asyncio.sleep(1)
-        end = rig.now()
-        busy = sum(max(0, min(b, end) - max(a, end - 1)) for a, b in server.spans) / server.concurrency
-        rate = sum(end - 1 < b <= end for _, b in server.spans)
-        server.header = b"endpoint-load-metrics: TEXT cpu_utilization=%f,rps_fractional=%d\r\n" % (busy, rate)
+        until = rig.now()
+        since = until - 1
+
+        busy_s = sum(max(0, min(end, until) - max(start, since)) for start, end in server.spans)
+        utilization = busy_s / server.concurrency
+        completed = sum(since < end <= until for _, end in server.spans)
+        metrics = b"cpu_utilization=%f,rps_fractional=%d" % (utilization, completed)
+        server.header = b"endpoint-load-metrics: TEXT %s\r\n" % metrics
 
 
-def envoy_config(ip, servers, algorithm):
-    def typed(name, **fields):
-        return {"name": name, "typed_config": {"@type": f"type.googleapis.com/envoy.extensions.{name}", **fields}}
+def configure_haproxy(cell, ip, servers):
+    interval_ms = 1000 * REPORT_INTERVAL_S // (2 if cell.is_pushed else 1)
+    agent = f"agent-check agent-port 8001 agent-inter {interval_ms}" if cell.weigh else ""
+    lines = [
+        "defaults",
+        " mode http",
+        " timeout connect 5s",
+        " timeout client 200s",
+        " timeout server 50s",
+        " timeout check 5s",
+        "listen web",
+        f" bind {ip}:80",
+        f" balance {cell.algorithm}",
+        *(f" server s{index} {server.ip}:8000 weight 100 {agent}" for index, server in enumerate(servers)),
+    ]
+    return "\n".join(lines) + "\n"
 
-    def address(ip, port):
-        return {"address": {"socket_address": {"address": ip, "port_value": port}}}
 
-    route = {"match": {"prefix": "/"}, "route": {"cluster": "web", "timeout": "50s"}}
-    http = typed(
-        "filters.network.http_connection_manager.v3.HttpConnectionManager",
-        stat_prefix="web",
-        http_filters=[typed("filters.http.router.v3.Router")],
-        route_config={"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": [route]}]},
-    )
-    policy = typed(f"load_balancing_policies.{algorithm}.v3.ClientSideWeightedRoundRobin")
-    endpoints = [{"lb_endpoints": [{"endpoint": address(server.ip, 8000)} for server in servers]}]
+def configure_envoy(cell, ip, servers):
+    kind = f"load_balancing_policies.{cell.algorithm}.v3.ClientSideWeightedRoundRobin"
+    endpoints = [build_endpoint(server.ip, 8000) for server in servers]
     cluster = {
         "name": "web",
-        "load_balancing_policy": {"policies": [{"typed_extension_config": policy}]},
-        "load_assignment": {"cluster_name": "web", "endpoints": endpoints},
+        "load_balancing_policy": {"policies": [{"typed_extension_config": build_extension(kind, kind)}]},
+        "load_assignment": {"cluster_name": "web", "endpoints": [{"lb_endpoints": endpoints}]},
     }
-    listener = {**address(ip, 80), "filter_chains": [{"filters": [http]}]}
+    listener = build_listener(ip, 80, {"cluster": "web", "timeout": "50s"}, stat_prefix="web")
     return json.dumps({"static_resources": {"listeners": [listener], "clusters": [cluster]}})
 
 
-def haproxy_config(ip, servers, algorithm, weight, is_pushed):
-    interval_ms = 1000 * INTERVAL_S // (2 if is_pushed else 1)
-    agent = f"agent-check agent-port 8001 agent-inter {interval_ms}" if weight else ""
-    return (
-        "defaults\n mode http\n timeout connect 5s\n timeout client 200s\n timeout server 50s\n"
-        f" timeout check 5s\nlisten web\n bind {ip}:80\n balance {algorithm}\n"
-    ) + "".join(f" server s{i} {s.ip}:8000 weight 100 {agent}\n" for i, s in enumerate(servers))
+def configure_sglang(cell, ip, servers):
+    """Returns a Python program that starts the router."""
+    arguments = {
+        "host": ip,
+        "port": 80,
+        "prometheus_host": ip,
+        "prometheus_port": 81,
+        "log_level": "error",
+        "policy": cell.algorithm,
+        # The interval of the startup checks is also that of the router's polls of the load.
+        "worker_startup_check_interval": REPORT_INTERVAL_S,
+        "worker_urls": [f"http://{server.ip}:8000" for server in servers],
+    }
+    return f"from sglang_router.router import Router, RouterArgs; Router.from_args(RouterArgs(**{arguments})).start()"
 
 
-async def main(cell, run):
-    count, algorithm, weight, is_pushed = CELLS[cell]
-    servers = [await rig.Server(i, 4, 1.0 if i < 5 else 0.6).start() for i in range(10)]
-    for server in servers if weight else []:
-        await start_agent(server, WEIGHTS[weight], is_pushed)
-    reporters = [asyncio.create_task(report_orca(server)) for server in servers if cell.startswith("envoy")]
-    ips = [f"127.0.1.{i + 1}" for i in range(count)]
+async def start_balancers(processes, cell, servers):
+    """Starts each load balancer at a random phase of the report interval, and returns their addresses."""
+    ips = [f"127.0.1.{index + 1}" for index in range(cell.balancers)]
+    phases_s = sorted(random.uniform(0, REPORT_INTERVAL_S) for _ in ips)
+
+    start = rig.now()
+    for ip, phase_s in zip(ips, phases_s):
+        await rig.sleep_until(start + phase_s)
+        match cell.program:
+            case "haproxy":
+                processes.start_haproxy(configure_haproxy(cell, ip, servers))
+            case "envoy":
+                processes.start_envoy(configure_envoy(cell, ip, servers))
+            case "sglang":
+                processes.start(sys.executable, "-c", configure_sglang(cell, ip, servers))
+
+    await rig.sleep_until(start + REPORT_INTERVAL_S + STARTUP_S)
+    return [(ip, 80) for ip in ips]
+
+
+async def main(name, run):
+    cell = CELLS[name]
+    servers = [await rig.Server(index, CONCURRENCY, speed).start() for index, speed in enumerate(SERVER_SPEEDS)]
+
+    reporters = []  # The event loop holds only weak references to its tasks.
+    for server in servers:
+        if cell.weigh:
+            await start_agent(server, cell)
+        if cell.program == "envoy":
+            reporters.append(asyncio.create_task(report_orca(server)))
+
     with rig.Processes() as processes:
-        start = rig.now()
-        for ip, phase in zip(ips, sorted(random.uniform(0, INTERVAL_S) for _ in ips)):
-            await rig.sleep_until(start + phase)  # Each polls at its own phase.
-            if cell.startswith("haproxy"):
-                processes.start_haproxy(haproxy_config(ip, servers, algorithm, weight, is_pushed))
-            elif reporters:
-                config = envoy_config(ip, servers, algorithm)
-                processes.start("envoy", "--concurrency", 1, "--disable-hot-restart", "--config-yaml", config)
-            else:
-                urls = [f"http://{server.ip}:8000" for server in servers]
-                processes.start(sys.executable, "-c", SGLANG.format(ip, algorithm, INTERVAL_S, urls))
-        await rig.sleep_until(start + INTERVAL_S + 2.5)
-        send = rig.Client([(ip, 80) for ip in ips]).send
-        log = await rig.drive(send, rig.now(), run, RATE_PER_S, SERVICE_S, DURATION_S, TIMEOUT_S)
-    rig.print_requests(cell, run, [request for request in log if request.at_s >= WARMUP_S])
+        client = rig.Client(await start_balancers(processes, cell, servers))
+        log = await rig.drive(client.send, rig.now(), run, RATE_PER_S, SERVICE_S, DURATION_S, TIMEOUT_S)
+    rig.print_requests(name, run, [request for request in log if request.at_s >= WARMUP_S])
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""Measures a partition or a crashed load balancer, with real HAProxy. Prints rows of network_faults.csv.
+"""Measures a partition or a crashed load balancer, with real HAProxy. Prints rows of measured.csv.
 
-Usage: network_faults.py CELL RUN. A run takes 50 s. network_faults.toml has the same fleet for lbsim.
+Usage: python3 -m network_faults.record CELL RUN. A run takes 50 s. scenario.toml has the same fleet for lbsim.
 It needs `haproxy` and `iptables`, and the cells `crash-*` need `pip install aiohttp`.
 """
 

@@ -1,6 +1,6 @@
-"""Measures real Consul as the registry. Prints rows of registry.csv.
+"""Measures real Consul as the registry. Prints rows of measured.csv.
 
-Usage: consul.py CELL RUN. A run takes 2 to 4 minutes. It needs `consul`.
+Usage: python3 -m registry.record_consul CELL RUN. A run takes 2 to 4 minutes. It needs `consul`.
 There is one Consul server, and 8 hosts with an agent and a TTL check of 10 s each.
 """
 

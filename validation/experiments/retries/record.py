@@ -1,5 +1,6 @@
-"""Records retries.csv: clients that time out and retry, behind HAProxy, during a spike or errors. Needs `haproxy`.
+"""Measures clients that time out and retry, behind HAProxy, during a spike or errors. Prints rows of measured.csv.
 
+Usage: python3 -m retries.record CELL RUN. It needs `haproxy`. scenario.toml has the same fleet for lbsim.
 The servers finish the requests that their clients have abandoned.
 """
 

@@ -5,7 +5,7 @@
 //! operating system, so no two recordings are equal.
 //!
 //! A run has three phases: the members join, they gossip undisturbed, and a tenth of them stop.
-//! `validation/README.md` describes the columns.
+//! `validation/experiments/README.md` describes the columns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
