@@ -20,7 +20,7 @@ pub(crate) const QUOTA_PERIOD_NS: Nanos = 100 * MILLISECOND;
 /// The length of a time slice, as a multiple of the mean CPU time.
 ///
 /// Threads share a core almost evenly, whereas an event loop never interrupts a request. Longer
-/// slices underestimate the p99 of a measured JVM server (`data/calibration/applications/jvm`).
+/// slices underestimate the p99 of a measured JVM server (`validation/experiments/applications/jvm`).
 /// Shorter ones overestimate that of event loops by more, and take longer to simulate.
 const SLICE_FACTOR: f64 = 0.5;
 

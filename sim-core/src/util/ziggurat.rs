@@ -9,7 +9,7 @@
 //! layer and the point share no bits.
 //!
 //! `rand_distr` implements the same method, but switching to that library would change the samples.
-//! The 202 recorded runs of real proxies in `data/calibration/proxies` received requests from this
+//! The 202 recorded runs of real proxies in `validation/experiments/proxies` received requests from this
 //! module, and the comparisons rely on simulating the same requests.
 
 use std::sync::LazyLock;

@@ -49,7 +49,6 @@ const EXTERNAL: &[&str] = &[
     "proxies.toml",
     "report.html",
     "requests.csv",
-    "scenario.toml",
     "shop.toml",
     "web.toml",
     // Files of other projects.
