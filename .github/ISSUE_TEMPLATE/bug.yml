@@ -17,7 +17,7 @@ body:
     id: command
     attributes:
       label: Command
-      placeholder: lbsim run fleet.toml --set nodes.count=8
+      placeholder: lbsim run fleet.toml --set balancers.count=8
     validations:
       required: true
   - type: textarea

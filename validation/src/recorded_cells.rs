@@ -269,7 +269,7 @@ pub fn check_failure_counts(proxy: Option<&RealProxy>) {
         "refused",
         "timed_out",
         "error_responses",
-        "retried_total",
+        "retries_total",
         // A log has only the detected failures, and their p99 is the slowest of so few.
         "detection_ms_p99",
         "discovery_ms_max",

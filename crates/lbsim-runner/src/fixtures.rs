@@ -16,8 +16,8 @@ duration = "{duration_us}us"
 warmup = "{duration_us}00ns"
 replications = 1
 engine = {{ tick = "500us", quantum = "500us", sample_interval = "99500us" }}
-network.node_server.constant.mean = "500us"
-nodes.count = {nodes}
+network.latency.constant.mean = "500us"
+balancers.count = {nodes}
 workload.arrivals.poisson.rate = "{rate}/s"
 heartbeat.interval = "100ms"
 policy = "{policy}"

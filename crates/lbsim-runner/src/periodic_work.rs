@@ -174,7 +174,7 @@ mod tests {
             ("design = 'health_checks'", Some([0, 138_240_000])),
         ] {
             let text = format!(
-                "duration = '24h'\nnodes.count = 4\nworkload.arrivals.poisson.rate = '0.025/s'\n{keys}
+                "duration = '24h'\nbalancers.count = 4\nworkload.arrivals.poisson.rate = '0.025/s'\n{keys}
                 servers = [{{ count = 40, concurrency = 4, service_time.constant.mean = '1ms' }}]"
             );
             let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect(keys);

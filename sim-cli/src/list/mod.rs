@@ -131,7 +131,7 @@ impl Key {
         }
     }
 
-    /// Returns the path as a TOML header, such as `[nodes]`, if the value is a table or a list of
+    /// Returns the path as a TOML header, such as `[balancers]`, if the value is a table or a list of
     /// tables.
     pub fn header(&self) -> Option<String> {
         match self.shape {
@@ -144,7 +144,7 @@ impl Key {
     }
 
     /// Returns a copy of the key without the prefix `table` in its path, such as `count` for
-    /// `nodes.count`. Returns `None` if the key is not inside `table`.
+    /// `balancers.count`. Returns `None` if the key is not inside `table`.
     pub fn relative_to(&self, table: &str) -> Option<Self> {
         let path = self.path.strip_prefix(table)?.strip_prefix('.')?;
         Some(Self { path, ..*self })

@@ -120,7 +120,7 @@ enum Rank {
     Meant(usize),
     /// The word is a whole dotted segment, as `slo` is in `slo.METRIC`.
     Segment,
-    /// The word is any other part of the name, as `slo` is in `discovery.slow_start`.
+    /// The word is any other part of the name, as `slo` is in `slow_start`.
     Part,
     /// The word is part of a service registry's name for the key.
     RegistryName,
@@ -206,7 +206,7 @@ mod tests {
             ("lease-renewal-interval-in-seconds", "heartbeat.interval"),
             ("self-preservation", "panic_threshold"),
             ("protectThreshold", "panic_threshold"),
-            ("attempt-timeout", "workload.retries.attempt_timeout"),
+            ("attempt-timeout", "timeouts.attempt"),
             ("preStop", "faults.N.restart.grace"),
         ] {
             assert_eq!(search(scenario_keys(&[]), word).named[0].path, expected);

@@ -103,10 +103,7 @@ fn each_value_of_an_option_gives_the_result_of_a_run_with_it() {
         ("small.toml --service-time ", "10ms,20ms"),
         ("small.toml --seed ", "1,2"),
         ("small.toml --duration ", "1s,2s"),
-        (
-            "small.toml --set workload.hedge=",
-            "off,{after=\"5ms\",max=1}",
-        ),
+        ("small.toml --set hedge=", "off,{after=\"5ms\",max=1}"),
     ] {
         let arguments = format!("--policy random --replications 1 {option}");
         let means = column(&sandbox, &format!("{arguments}{values}"), "latency_ms_mean");
@@ -126,7 +123,10 @@ fn each_value_of_an_option_gives_the_result_of_a_run_with_it() {
 #[test]
 fn a_sweep_file_takes_an_example_ranges_and_options() {
     let sandbox = sandbox();
-    sandbox.write("ranges.toml", "base = 'herd'\naxes.nodes.count = '1..4:x2'");
+    sandbox.write(
+        "ranges.toml",
+        "base = 'herd'\naxes.balancers.count = '1..4:x2'",
+    );
     let ranges = "ranges.toml --policy random --rate 100 --duration 3s";
     assert_eq!(column(&sandbox, ranges, "balancers"), ["1", "2", "4"]);
     assert_eq!(
@@ -165,9 +165,9 @@ fn a_policy_without_slow_start_is_reported() {
     let sandbox = sandbox();
     for (policy, has_warning) in [("pick_first", true), ("lowest_latency", false)] {
         let text = sandbox.stdout(&format!(
-            "run small.toml --policy {policy} --set discovery.slow_start.window=1s --set expect={{}}"
+            "run small.toml --policy {policy} --set slow_start.window=1s --set expect={{}}"
         ));
-        let warning = "`discovery.slow_start.window` has no effect";
+        let warning = "`slow_start.window` has no effect";
         assert_eq!(text.contains(warning), has_warning, "{text}");
     }
 }
@@ -181,12 +181,12 @@ fn off_is_the_same_as_no_table() {
             .collect();
         lbsim_runner::study::Study::parse(SMALL, &pairs, &|_| Err(String::new())).expect("valid")
     };
-    let keys = "workload.hedge workload.retries workload.keys subset health_checks outlier_detection trust \
-                membership sticky discovery.slow_start servers.0.shed servers.0.cache";
+    let keys = "hedge retries workload.keys subset health_checks outlier_detection trust \
+                membership sticky slow_start servers.0.shed servers.0.cache";
     for key in keys.split(' ') {
         assert!(parse(&[(key, "off")]) == parse(&[]), "{key}");
     }
-    let slow_start_off = parse(&[("discovery.slow_start.window", "off")]);
+    let slow_start_off = parse(&[("slow_start.window", "off")]);
     assert!(slow_start_off == parse(&[]));
     // It also overrides the default of a proxy, and survives being written.
     let proxy = parse(&[("policy", "aws_alb"), ("health_checks", "off")]);
@@ -285,7 +285,7 @@ fn each_mistake_gets_a_way_forward() {
         ("compare small.toml", "`lbsim sweep`"),
         ("sweep", "lbsim sweep quickstart"),
         (
-            "sweep small.toml --set nodes.cuont=1,2",
+            "sweep small.toml --set balancers.cuont=1,2",
             "did you mean `count`?",
         ),
         ("sweep small.toml --metric speed", "unknown metric `speed`"),

@@ -3,7 +3,7 @@
 use crate::support::sandbox::Sandbox;
 
 /// A long network delay lets the simulation take larger steps, which makes the tests faster.
-const QUICK: &str = "--set network.node_server.constant.mean=50ms";
+const QUICK: &str = "--set network.latency.constant.mean=50ms";
 
 /// Writes `a.toml`, a scenario with one policy, one group of servers and `rate` requests per
 /// second.
@@ -42,7 +42,7 @@ fn connection_limits_handshakes_and_request_kinds_show_in_the_results() {
             .1
     };
     insta::assert_snapshot!("connection_limit", run("max_connections=20"));
-    let wave = "servers.0.handshake=400ms --set workload.connections.per_node=3000 --set workload.timeout=2s \
+    let wave = "servers.0.handshake=400ms --set clients.connections.per_balancer=3000 --set clients.timeout=2s \
                 --set faults=[{at=\"9s\",reconnect.clients=3000}]";
     insta::assert_snapshot!("handshakes", run(wave));
     let export = "requests=[{name=\"export\",share=0.01,service_time.constant.mean=\"5s\"}] --set expect.export.latency_ms_p50=\">5000\"";

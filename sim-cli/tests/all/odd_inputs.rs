@@ -29,14 +29,15 @@ fn full_device() -> Stdio {
 
 #[test]
 fn unwritable_output_streams_are_handled() {
-    let sandbox = Sandbox::new("name = \"s\"\nbase = \"b.toml\"\n[axes]\nnodes.count = [1, 2]\n");
+    let sandbox =
+        Sandbox::new("name = \"s\"\nbase = \"b.toml\"\n[axes]\nbalancers.count = [1, 2]\n");
     let trace = "arrivals.trace = { file = \"trace.csv\", loop = true }\n";
     sandbox.write("b.toml", &[FLEET, trace].concat());
     sandbox.write("trace.csv", "t_us\n0\n"); // It is too short to repeat, so all runs fail.
 
     for (arguments, code) in [
         ("check nowhere.toml", 2),
-        ("check b.toml --set nodes.count=0", 2),
+        ("check b.toml --set balancers.count=0", 2),
         ("run nowhere.toml", 2),
         ("sweep sweep.toml --out out", 3),
     ] {

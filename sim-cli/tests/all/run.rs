@@ -44,7 +44,7 @@ fn latencies_are_marked_if_there_is_no_steady_state() {
     let sandbox = Sandbox::with_scenario(SMALL);
     for (name, load) in [("unsteady", "130%"), ("steady", "60%")] {
         let text = sandbox.stdout(&format!(
-            "run small.toml --set workload.arrivals.poisson.rate={load} --set nodes.count={{a=1,b=1}} \
+            "run small.toml --set workload.arrivals.poisson.rate={load} --set balancers.count={{a=1,b=1}} \
              --set servers.0.count={{a=5,b=5}} --set expect={{}} --metric latency_ms_p99"
         ));
         insta::assert_snapshot!(name, text);
@@ -58,7 +58,7 @@ fn errors_are_json_with_the_json_flag() {
     for command in ["run", "sweep", "check"] {
         for arguments in [
             "none.toml",
-            "small.toml --set nodes.count=0",
+            "small.toml --set balancers.count=0",
             "--no-such-flag",
         ] {
             let (code, stdout, _) = sandbox.lbsim(&format!("{command} {arguments} --json"));
@@ -96,7 +96,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     let [first, second] = [1, 2].map(|threads| {
         let _ = fs::remove_dir_all(&out);
         sandbox.run_quietly(&format!(
-            "run small.toml --out out --threads {threads} --set nodes.count=3"
+            "run small.toml --out out --threads {threads} --set balancers.count=3"
         ));
         fs::remove_dir_all(out.join("journal")).expect("removed");
         fs::remove_file(out.join("cost.csv")).expect("removed");
@@ -109,7 +109,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     assert_eq!(manifest["inputs"]["scenario"], SMALL);
     assert_eq!(
         manifest["inputs"]["changes"][0]["values"][0]["overrides"],
-        serde_json::json!([["nodes.count", "3"]])
+        serde_json::json!([["balancers.count", "3"]])
     );
 
     // The latency log has as many requests as the first row of the table.
@@ -177,7 +177,7 @@ fn the_exit_code_identifies_the_kind_of_failure() {
 fn the_log_has_the_believed_and_the_true_load() {
     let sandbox = Sandbox::with_scenario(
         "name = 'log'\nduration = '2s'\nwarmup = '0s'\nreplications = 1\npolicy = 'first_available'\n\
-         nodes.count = 1\nworkload.arrivals.constant.rate = '100/s'\n\
+         balancers.count = 1\nworkload.arrivals.constant.rate = '100/s'\n\
          servers = [{ count = 2, concurrency = 100, service_time.constant.mean = '25ms' }]\n",
     );
     let log = |options: &str| {

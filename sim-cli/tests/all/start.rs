@@ -19,7 +19,7 @@ fn examples_have_the_results_of_their_files_in_any_folder() {
     fs::create_dir(sandbox.path("herd")).expect("created");
 
     for (command, name, extra_arguments) in [
-        ("check", "two-generations", "--set nodes.count=2"),
+        ("check", "two-generations", "--set balancers.count=2"),
         ("run", "herd", &format!("--json {SHORT}")),
         // This example must find its bundled trace file.
         (

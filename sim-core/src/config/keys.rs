@@ -11,7 +11,7 @@ use crate::settings::tables::built_in;
 pub use crate::settings::schema::KeyDoc;
 
 /// Top-level keys in listing order. A key that matches none stays after the key declared before it.
-const ORDER: &str = "name replications nodes servers workload requests network priorities \
+const ORDER: &str = "name replications balancers servers workload requests clients timeouts retries hedge keepalive network priorities \
     zones subset policy design heartbeat discovery gossip membership faults engine";
 
 /// Keys that users try in a `[[faults]]` table, each as the end of its path, with what to write instead.
@@ -19,7 +19,7 @@ const FAULT_HINTS: [(&str, &str); 8] = [
     (".duration", "the duration of a fault is `for`"),
     (
         ".partition",
-        "use the fault `network`, as in network = { nodes = 1, remote.servers = 1 }; the second side is `remote`",
+        "use the fault `network`, as in network = { balancers = 1, remote.servers = 1 }; the second side is `remote`",
     ),
     (
         ".heartbeat_loss",
@@ -31,11 +31,11 @@ const FAULT_HINTS: [(&str, &str); 8] = [
     ),
     (
         ".network.a",
-        "select the first side with `nodes` or `servers`; without `remote`, it is cut off from everything",
+        "select the first side with `balancers` or `servers`; without `remote`, it is cut off from everything",
     ),
     (
         ".network.b",
-        "select the second side with `remote.nodes` or `remote.servers`",
+        "select the second side with `remote.balancers` or `remote.servers`",
     ),
     (
         ".network.loss",

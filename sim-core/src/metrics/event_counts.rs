@@ -76,16 +76,11 @@ mod tests {
             (stuck, "servers.0.backlog = 0", Counter::FullServer, 200),
             (stuck, "max_requests = 1", Counter::OverLimit, 200),
             (crash, "", Counter::DownServer, 100),
-            (
-                errors,
-                "workload.client_retries.max = 2",
-                Counter::ClientRetry,
-                400,
-            ),
+            (errors, "clients.retries.max = 2", Counter::ClientRetry, 400),
             // All of these retries follow the window.
             (
                 hang,
-                "workload.retries = { max = 1, budget = 'off', attempt_timeout = '4s' }",
+                "retries = { max = 1, budget = 'off' }\ntimeouts.attempt = '4s'",
                 Counter::Retry,
                 200,
             ),
@@ -93,14 +88,14 @@ mod tests {
             (crash, ejection, Counter::Ejection, 1),
             (
                 "seed = 1",
-                "workload.connections.per_node = 3",
+                "clients.connections.per_balancer = 3",
                 Counter::Connection,
                 3,
             ),
         ] {
             let scenario = base_scenario_with(&format!(
-                "warmup = '2s'\nduration = '3s'\ndrain = '5s'\npolicy = 'round_robin'\nheartbeat = 'off'\n\
-                 nodes.count = 1\nservers.0.count = 2\nworkload.arrivals = {{ constant.rate = '200/s' }}\n\
+                "warmup = '2s'\nduration = '3s'\ncooldown = '5s'\npolicy = 'round_robin'\nheartbeat = 'off'\n\
+                 balancers.count = 1\nservers.0.count = 2\nworkload.arrivals = {{ constant.rate = '200/s' }}\n\
                  {cause}\n{keys}"
             ));
             let result = simulate(&scenario, 0, Options::default(), &|_| {}).expect("no trace");

@@ -136,7 +136,7 @@ mod tests {
     impl MonitoredFleet {
         fn new(faults: &str) -> Self {
             let scenario = base_scenario_with(&format!(
-                "nodes.count = {NODES}\nservers.0.count = {SERVERS}\n\
+                "balancers.count = {NODES}\nservers.0.count = {SERVERS}\n\
                  heartbeat.fanout.monitors = 3\n{faults}"
             ));
             let params = RunParams::new(&scenario, 0);
@@ -196,7 +196,8 @@ mod tests {
 
     #[test]
     fn a_node_that_joins_later_is_no_monitor_until_it_is_a_member() {
-        let mut fleet = MonitoredFleet::new("faults = [{ at = '1s', node_join.nodes = '9..10' }]");
+        let mut fleet =
+            MonitoredFleet::new("faults = [{ at = '1s', balancer_join.balancers = '9..10' }]");
         assert!(fleet.assignments[9].servers.is_empty());
         assert!((0..SERVERS).all(|id| fleet.subscriptions.of(ServerId(id)).len() == 3));
         fleet.set_members(0..NODES);

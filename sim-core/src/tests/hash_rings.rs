@@ -8,7 +8,7 @@ const REPLICATIONS: u32 = 4;
 /// Returns the coefficient of variation of the shares of 200 servers, without the noise of sampling.
 fn measure_imbalance(policy: &str) -> f64 {
     let scenario = base_scenario_with(&format!(
-        "policy = {policy}\nduration = '2s'\nnodes.count = 1\nengine = {{}}\n\
+        "policy = {policy}\nduration = '2s'\nbalancers.count = 1\nengine = {{}}\n\
          servers = [{{ count = 200, concurrency = 4, service_time.constant.mean = '1ms' }}]\n\
          workload = {{ arrivals.poisson.rate = '20000/s', keys.uniform.count = 10000000 }}"
     ));

@@ -8,8 +8,8 @@ use super::{is_campaign, is_sampled, run};
 use crate::config::fault_schedule::CrashMode;
 use crate::config::{Fault, FaultKind, Scenario};
 
-/// The window includes the faults. The drain is fixed, because its default follows the timeouts.
-const TIMES: &str = "warmup = 0s\nduration = 40s\ndrain = 20s";
+/// The window includes the faults. The cooldown is fixed, because its default follows the timeouts.
+const TIMES: &str = "warmup = 0s\nduration = 40s\ncooldown = 20s";
 /// `cargo test` runs this many seeds, which are those of the crashes and the hangs.
 const SAMPLED_SEEDS: usize = 6;
 
@@ -27,19 +27,19 @@ fn abandons_connections(fault: &Fault) -> bool {
 /// `sticky.idle` because they draw the ages of the initial sessions.
 fn list_limits(scenario: &Scenario) -> Vec<&'static str> {
     let health = &scenario.health;
-    let attempts = &scenario.workload.attempts;
-    let retries = &attempts.retries;
+    let handling = &scenario.handling;
+    let timeouts = &handling.timeouts;
     // An abandoned connection waits for any timeout, however long, and is reset only if there is none.
     let can_add_timeout =
-        attempts.has_timeout() || !scenario.faults.iter().any(abandons_connections);
+        handling.has_timeout() || !scenario.faults.iter().any(abandons_connections);
     #[rustfmt::skip]
     let limits = [
         ("max_requests = 1000000", health.max_requests.is_none()),
         ("max_connections = 1000000", health.max_connections.is_none()),
-        ("workload.timeout = 1h", can_add_timeout && attempts.timeout_ns.is_none()),
-        ("workload.retries.attempt_timeout = 1h", can_add_timeout && retries.attempt_timeout_ns.is_none()),
-        ("workload.retries.connect_timeout = 1h", retries.connect_timeout_ns.is_none()),
-        ("workload.hedge.after = 1h", attempts.hedge.is_none()),
+        ("clients.timeout = 1h", can_add_timeout && handling.clients.timeout_ns.is_none()),
+        ("timeouts.attempt = 1h", can_add_timeout && timeouts.attempt_ns.is_none()),
+        ("timeouts.connect = 1h", timeouts.connect_ns.is_none()),
+        ("hedge.after = 1h", handling.hedge.is_none()),
         ("servers.0.liveness = { interval = '1s', fall = 1000 }", scenario.servers[0].behavior.liveness.is_none()),
         ("servers.0.crash.above = 1000000", true),
         ("servers.0.shed.queue_timeout = 1h", true),

@@ -10,9 +10,10 @@ use crate::node::requests::InFlight;
 fn a_retry_remembers_a_total_outage() {
     for (retries, is_remembered) in [(0, false), (1, true)] {
         let scenario = base_scenario_with(&format!(
-            "policy = 'lowest_latency'\nduration = '2s'\nnodes.count = 1\n\
+            "policy = 'lowest_latency'\nduration = '2s'\nbalancers.count = 1\n\
              on_no_server.queue.only_full = false\n\
-             workload.retries = {{ max = {retries}, attempt_timeout = '600ms' }}\n\
+             retries = {{ max = {retries} }}\n\
+             timeouts.attempt = '600ms'\n\
              faults = [{{ at = '1s', crash = {{ servers = '100%', mode = 'hang' }} }}]"
         ));
         let mut simulation = Simulation::new(&scenario, 0, Options::default()).expect("no trace");

@@ -43,7 +43,7 @@ const SAMPLE: [(&str, &str); 11] = [
     ("hedging", "two_choices"),
     ("hot-keys", "maglev"),
     ("metastable-retries", "budget"),
-    ("node-crash", "lowest_latency"),
+    ("balancer-crash", "lowest_latency"),
     ("no-server-queue", "lowest_latency"),
     ("quickstart", "round_robin"),
     ("trace-functions", "random"),
@@ -214,7 +214,7 @@ fn shorten(name: &str, scenario: &mut Scenario) {
         "server-dies" => {
             scenario.warmup_ns = 20 * SECOND;
             scenario.duration_ns = 22 * SECOND;
-            scenario.drain_ns = SECOND;
+            scenario.cooldown_ns = SECOND;
         }
         _ => {}
     }

@@ -46,7 +46,7 @@ def list_retried_errors(directive: str | None) -> list[str]:
 
 def translate_retry_conditions(directive: str | None) -> list[str]:
     errors = [f"'{error}'" for error in list_retried_errors(directive)]
-    return [f"workload.retries.on=[{','.join(errors)}]"] if errors else []
+    return [f"retries.on=[{','.join(errors)}]"] if errors else []
 
 
 def translate_check(check: HealthCheck) -> list[str]:
@@ -67,16 +67,16 @@ def reuses_connections(proxy: Haproxy, clients: Clients) -> bool:
 
 def translate_haproxy(proxy: Haproxy, clients: Clients) -> Translation:
     parameters = ["plain=true"]
-    keys = fill("workload.retries.connect_timeout={}s", proxy.timeout_connect_s)
-    keys += fill("workload.retries.attempt_timeout={}s", proxy.timeout_server_s)
-    keys += fill("workload.abort_on_close=true", proxy.abortonclose)
-    keys += fill("workload.keepalive=false", not reuses_connections(proxy, clients))
+    keys = fill("timeouts.connect={}s", proxy.timeout_connect_s)
+    keys += fill("timeouts.attempt={}s", proxy.timeout_server_s)
+    keys += fill("timeouts.abort_on_close=true", proxy.abortonclose)
+    keys += fill("keepalive=false", not reuses_connections(proxy, clients))
 
-    keys += fill("workload.retries.max={}", proxy.retries)
+    keys += fill("retries.max={}", proxy.retries)
     keys += translate_retry_conditions(proxy.retry_on)
     if proxy.redispatch:
         avoid = "last" if proxy.redispatch == 1 else "redispatch"
-        keys.append(f"workload.retries.avoid={avoid}")
+        keys.append(f"retries.avoid={avoid}")
 
     if proxy.maxconn:
         timeout_s = proxy.timeout_queue_s or proxy.timeout_connect_s
@@ -89,7 +89,7 @@ def translate_haproxy(proxy: Haproxy, clients: Clients) -> Translation:
         keys += translate_check(proxy.check)
         keys += fill("health_checks.limit_connect=true", proxy.check.timeout_s)
     keys += fill("health_checks.fast_interval={}s", proxy.fastinter_s)
-    keys += fill("discovery.slow_start.window={}s", proxy.slowstart_s)
+    keys += fill("slow_start.window={}s", proxy.slowstart_s)
     observe = "outlier_detection={{consecutive_failures={},action='fail_check',ends='checks',success_rate='off'}}"
     keys += fill(observe, proxy.error_limit)
     return Translation(POLICIES["haproxy"][proxy.balance], parameters, keys)
@@ -97,18 +97,18 @@ def translate_haproxy(proxy: Haproxy, clients: Clients) -> Translation:
 
 def translate_nginx(proxy: Nginx) -> Translation:
     parameters = fill("max_fails={}", proxy.max_fails) + fill("fail_timeout={}s", proxy.fail_timeout_s)
-    keys = fill("workload.retries.connect_timeout={}s", proxy.connect_timeout_s)
-    keys += fill("workload.retries.attempt_timeout={}s", proxy.read_timeout_s)
-    keys += fill("workload.abort_on_close=false", proxy.ignore_client_abort)
-    keys += fill("workload.keepalive=false", not proxy.keepalive)
+    keys = fill("timeouts.connect={}s", proxy.connect_timeout_s)
+    keys += fill("timeouts.attempt={}s", proxy.read_timeout_s)
+    keys += fill("timeouts.abort_on_close=false", proxy.ignore_client_abort)
+    keys += fill("keepalive=false", not proxy.keepalive)
 
     keys += translate_retry_conditions(proxy.next_upstream)
-    keys += fill("workload.retries.non_idempotent=all", "non_idempotent" in (proxy.next_upstream or ""))
-    keys += fill("workload.retries.deadline={}s", proxy.next_upstream_timeout_s)
+    keys += fill("retries.non_idempotent=all", "non_idempotent" in (proxy.next_upstream or ""))
+    keys += fill("retries.deadline={}s", proxy.next_upstream_timeout_s)
     if proxy.next_upstream == "off":
-        keys.append("workload.retries.max=0")
+        keys.append("retries.max=0")
     elif proxy.next_upstream_tries:
-        keys.append(f"workload.retries.max={proxy.next_upstream_tries - 1}")
+        keys.append(f"retries.max={proxy.next_upstream_tries - 1}")
 
     if proxy.max_conns:
         parameters.append("capacity_gate=true")
@@ -119,21 +119,21 @@ def translate_nginx(proxy: Nginx) -> Translation:
 
 
 def translate_envoy(proxy: Envoy, fleet: Fleet) -> Translation:
-    keys = fill("workload.retries.connect_timeout={}s", proxy.connect_timeout_s)
+    keys = fill("timeouts.connect={}s", proxy.connect_timeout_s)
     if proxy.route_timeout_s == 0:
-        keys.append("workload.proxy_timeout=off")
+        keys.append("timeouts.request=off")
     else:
-        keys += fill("workload.proxy_timeout={}s", proxy.route_timeout_s)
+        keys += fill("timeouts.request={}s", proxy.route_timeout_s)
 
     if retries := proxy.retry_policy:
-        keys.append(f"workload.retries.max={1 if retries.num_retries is None else retries.num_retries}")
+        keys.append(f"retries.max={1 if retries.num_retries is None else retries.num_retries}")
         keys += translate_retry_conditions(retries.retry_on)
-        keys += fill("workload.retries.attempt_timeout={}s", retries.per_try_timeout_s)
-        keys += fill("workload.retries.avoid=tried", retries.previous_hosts)
+        keys += fill("timeouts.attempt={}s", retries.per_try_timeout_s)
+        keys += fill("retries.avoid=tried", retries.previous_hosts)
 
     keys += fill("max_requests={}", proxy.max_requests)
     if proxy.unlimited:
-        keys += [f"max_requests={NO_LIMIT}", f"workload.retries.concurrency.min={NO_LIMIT}"]
+        keys += [f"max_requests={NO_LIMIT}", f"retries.concurrency.min={NO_LIMIT}"]
     if proxy.max_connections:
         keys.append(f"servers.N.limit={max(1, proxy.max_connections // len(fleet.list_hosts()))}")
         keys.append("on_no_server.queue.per_server=true")
@@ -151,7 +151,7 @@ def translate_envoy(proxy: Envoy, fleet: Fleet) -> Translation:
 
     if proxy.panic_percent is not None:
         keys.append(f"panic_threshold={proxy.panic_percent / 100}")
-    keys += fill("discovery.slow_start.window={}s", proxy.slow_start_s)
+    keys += fill("slow_start.window={}s", proxy.slow_start_s)
     return Translation(POLICIES["envoy"][proxy.balance], ["plain=true"], keys)
 
 
@@ -212,7 +212,7 @@ def translate_clients(clients: Clients) -> list[str]:
     if clients.retries:
         options.append(f"--client-retries={clients.retries}")
     if clients.backoff_s:
-        options.append(f"--set=workload.client_retries.backoff.base={clients.backoff_s}s")
+        options.append(f"--set=clients.retries.backoff.base={clients.backoff_s}s")
     return options
 
 
@@ -235,4 +235,4 @@ def translate_proxy(scenario: Scenario) -> list[str]:
 def translate_scenario(scenario: Scenario) -> list[str]:
     options = translate_fleet(scenario.fleet) + translate_clients(scenario.clients) + translate_proxy(scenario)
     options += [translate_fault(fault) for fault in scenario.faults]
-    return [*options, f"--duration={scenario.duration_s}s", f"--warmup={WARMUP_S}s", f"--set=drain={DRAIN_S}s"]
+    return [*options, f"--duration={scenario.duration_s}s", f"--warmup={WARMUP_S}s", f"--set=cooldown={DRAIN_S}s"]

@@ -17,7 +17,7 @@ const MAX_SAMPLES: u64 = 990_000;
 /// The time in which the last requests of a run can finish: one hour.
 const DRAIN_NS: Nanos = 3_600 * SECOND;
 
-/// The maximum number of quanta in the measurement window and the drain. The engine counts quanta
+/// The maximum number of quanta in the measurement window and the cooldown. The engine counts quanta
 /// in 32 bits, and the rest is left for the warmup.
 const MAX_QUANTA: u64 = 4_000_000_000;
 
@@ -72,7 +72,7 @@ impl ScenarioTemplate {
         let time = |quanta: u64| format!("\"{}ns\"", quanta * self.quantum_ns);
         // The known results describe loss systems, or queues at the servers.
         let text = format!(
-            "duration = {}\nwarmup = {}\ndrain = \"{DRAIN_NS}ns\"\nseed = {seed}\n\
+            "duration = {}\nwarmup = {}\ncooldown = \"{DRAIN_NS}ns\"\nseed = {seed}\n\
              on_no_server = \"reject\"\n\
              [engine]\nquantum = {}\nsample_interval = {}\n{}",
             time(duration),
@@ -140,8 +140,8 @@ impl RunView<'_> {
     /// experiments.
     pub fn round_trip_time(&self) -> f64 {
         let network = &self.scenario.network;
-        network.node_server.mean_ns() / SERVICE_NS as f64
-            + network.server_node.mean_ns() / SERVICE_NS as f64
+        network.latency.mean_ns() / SERVICE_NS as f64
+            + network.return_latency.mean_ns() / SERVICE_NS as f64
     }
 
     /// Returns the length of the measurement window in mean service times.

@@ -116,7 +116,7 @@ fn metric(name: &str, run: &TrialResult, program: &Program, params: &RunParams) 
         "requests" => run.served as f64 / run.counts.arrived as f64,
         "extra_percent" => 100.0 * (run.served as f64 / run.counts.arrived as f64 - 1.0),
         "duplicate_percent" => 100.0 * run.duplicates as f64 / run.counts.arrived as f64,
-        "retried_total" => run
+        "retries_total" => run
             .log
             .iter()
             .filter_map(|(_, line)| retries(line))

@@ -108,9 +108,9 @@ fn simulate(recording: &Recording, runs: u32, seconds: u32, faults: &str) -> Vec
     // chitchat's in-memory transport has no delay, and lbsim needs one. A sample follows two updates.
     let scenario = format!(
         "warmup = '{WARMUP_S}s'\nduration = '{duration_s}s'\nfaults = [{faults}]
-         policy = 'round_robin'\nnodes.count = {members}\nworkload.arrivals.poisson.rate = '1/s'
+         policy = 'round_robin'\nbalancers.count = {members}\nworkload.arrivals.poisson.rate = '1/s'
          servers = [{{ count = {members}, concurrency = 1, service_time.constant.mean = '1ms' }}]
-         network.node_server.constant.mean = '1ms'\nengine.sample_interval = '70ms'
+         network.latency.constant.mean = '1ms'\nengine.sample_interval = '70ms'
          heartbeat = {{ interval = '300ms', fanout.home = 1 }}
          gossip = {{ interval = '300ms', fanout = 3, loss = {loss} }}"
     );
@@ -146,7 +146,7 @@ fn compare(recordings: &[Recording]) -> Comparison {
     );
     let faults = format!(
         "{{ at = '{WARMUP_S}s', crash = {{ servers = {stopped}, mode = 'unreachable' }} }},
-         {{ at = '{WARMUP_S}s', node_crash.nodes = {stopped} }}"
+         {{ at = '{WARMUP_S}s', balancer_crash.balancers = {stopped} }}"
     );
     let stops = simulate(cluster, runs, DETECTION_S, &faults);
     let missed = simulated_mean(&stops, MetricId::MissedFailuresTotal);

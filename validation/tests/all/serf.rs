@@ -30,7 +30,7 @@ fn simulate<const N: usize>(
 ) -> Vec<[f64; N]> {
     let scenario = format!(
         "duration = '{seconds}s'\nwarmup = '10s'\npolicy = 'round_robin'\nheartbeat = 'off'
-         nodes.count = {members}\nnetwork.node_server.constant.mean = '2ms'
+         balancers.count = {members}\nnetwork.latency.constant.mean = '2ms'
          engine.sample_interval = '1s'\nworkload.arrivals.poisson.rate = '2/s'
          servers = [{{ count = 1, concurrency = 64, service_time.constant.mean = '1ms' }}]
          membership.seeds = '0..1'\n{settings}"
@@ -75,12 +75,12 @@ fn membership_matches_real_serf() {
             cell
         };
         let mut cells = Vec::new();
-        let fault = |keys: &str| format!("faults = [{{ at = '10s', {keys}.nodes = '3..4' }}]");
+        let fault = |keys: &str| format!("faults = [{{ at = '10s', {keys}.balancers = '3..4' }}]");
 
         let kills = simulate(
             members,
             (30, 30),
-            &fault("node_crash"),
+            &fault("balancer_crash"),
             [FirstSuspicionMsMax, MembersKnownMsMax],
         );
         cells.push(compare(
@@ -91,7 +91,12 @@ fn membership_matches_real_serf() {
         ));
         cells.push(compare("", "death_known_ms", mean(&kills, 1), 0.93..=1.07));
 
-        let joins = simulate(members, (30, 14), &fault("node_join"), [MembersKnownMsMax]);
+        let joins = simulate(
+            members,
+            (30, 14),
+            &fault("balancer_join"),
+            [MembersKnownMsMax],
+        );
         cells.push(compare("", "join_known_ms", mean(&joins, 0), 0.7..=1.0));
 
         let idle = simulate(members, (2, 70), "", [MemberMessagesPerS, MemberBytesPerS]);

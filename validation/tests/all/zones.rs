@@ -91,7 +91,7 @@ fn build_scenario(cell: &Cell, kind: Kind) -> (Scenario, usize) {
         ),
         format!("workload.arrivals.poisson.rate = '{per_s}/s'"),
         format!(
-            "nodes = {{ count = {nodes}, traffic = {} }}",
+            "balancers = {{ count = {nodes}, traffic = {} }}",
             toml::Value::from(traffic)
         ),
     ];
@@ -106,7 +106,7 @@ fn build_scenario(cell: &Cell, kind: Kind) -> (Scenario, usize) {
     );
     let mut outage = "at = '1s'".to_owned();
     if let Kind::Ramp(window_s) = kind {
-        lines.push(format!("discovery.slow_start.window = '{window_s}s'"));
+        lines.push(format!("slow_start.window = '{window_s}s'"));
         let _ = write!(outage, "\nfor = '{}s'", start_s - 1);
     }
     let policy = cell.policy.as_deref().unwrap_or("round_robin");
@@ -141,7 +141,9 @@ fn build_scenario(cell: &Cell, kind: Kind) -> (Scenario, usize) {
         }
     }
     if let Some(zone) = &cell.nodes_down {
-        lines.push(format!("[[faults]]\n{outage}\nnode_crash.nodes = '{zone}'"));
+        lines.push(format!(
+            "[[faults]]\n{outage}\nbalancer_crash.balancers = '{zone}'"
+        ));
     }
     (parse_scenario(&lines.join("\n"), &[]), start_s)
 }

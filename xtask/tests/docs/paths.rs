@@ -28,7 +28,7 @@ const EXTERNAL: &[&str] = &[
     "quantiles.csv",
     "figure.svg",
     "manifest.json",
-    "nodes.csv",
+    "balancers.csv",
     "paired.csv",
     "points.csv",
     "server_series.csv",

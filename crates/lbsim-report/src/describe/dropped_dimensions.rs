@@ -110,7 +110,7 @@ mod tests {
     fn the_remark_names_each_dropped_dimension_but_never_the_columns() {
         let runs = "1,1,a,5 1,1,b,5 1,2,a,5 1,2,b,5 2,1,a,5 2,1,b,5 2,2,a,5 2,2,b,5";
         assert_eq!(
-            describe("x,nodes.count,policy", runs),
+            describe("x,balancers.count,policy", runs),
             "the same for every number of load balancers and policy"
         );
     }

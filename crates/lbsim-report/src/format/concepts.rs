@@ -115,7 +115,7 @@ impl Concept {
     fn applies_in(&self, table: &str) -> bool {
         let segments: Vec<&str> = table.split('.').collect();
         match segments[..] {
-            ["" | "servers" | "nodes"] | ["servers" | "faults", _] => true,
+            ["" | "servers" | "balancers"] | ["servers" | "faults", _] => true,
             ["faults", _, kind] => self.keys.contains(&format!("faults.N.{kind}")),
             _ => self.keys[0].starts_with(&format!("{table}.")),
         }

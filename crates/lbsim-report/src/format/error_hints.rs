@@ -195,7 +195,7 @@ mod tests {
     fn the_name_of_an_option_leads_to_a_key_that_takes_the_same_value() {
         for (name, key, value) in [
             ("rate", "workload.arrivals.poisson.rate", "4/s"),
-            ("balancers", "nodes.count", "4"),
+            ("balancers", "balancers.count", "4"),
             ("servers", "servers.N.count", "4"),
             ("concurrency", "servers.N.concurrency", "4"),
             (

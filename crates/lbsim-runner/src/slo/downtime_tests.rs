@@ -11,7 +11,8 @@ use crate::simulate::simulate;
 
 /// The servers can serve 800 requests per second, so 500 are spare. Requests hardly queue, and take 21 ms
 /// with the network delay. The default limit on the p99 is therefore 42 ms.
-const FLEET: &str = "duration = '20s'\nreplications = 1\npolicy = 'round_robin'\nnodes.count = 1
+const FLEET: &str =
+    "duration = '20s'\nreplications = 1\npolicy = 'round_robin'\nbalancers.count = 1
     servers = [{ count = 4, concurrency = 4, service_time.constant.mean = '20ms' }]
     workload.arrivals.poisson.rate = '300/s'";
 
@@ -35,7 +36,7 @@ fn downtime_s(point: &Point) -> f64 {
 /// Each fault starts at 5 s. If a fault leaves N requests waiting, the queues empty N / 500 s after its end.
 #[test]
 fn every_kind_of_fault_has_the_downtime_that_arithmetic_gives() {
-    let two_nodes = "nodes.count = 2";
+    let two_nodes = "balancers.count = 2";
     let cache = "workload.keys.uniform.count = 40; servers.0.concurrency = 16; \
         servers.0.cache = { size = 40, initial = 'warm', miss_penalty.constant.mean = '40ms' }";
     #[rustfmt::skip]
@@ -67,10 +68,10 @@ fn every_kind_of_fault_has_the_downtime_that_arithmetic_gives() {
         ("remove.servers = 3", "", 15.0),
         ("add = { speed = 0.25, concurrency = 64 }", "", 15.0),
         // The failover takes 1 s.
-        ("node_crash = {}", two_nodes, 1.0),
+        ("balancer_crash = {}", two_nodes, 1.0),
         // These affect no request.
-        ("node_leave = {}", two_nodes, 0.0),
-        ("node_join = {}", two_nodes, 0.0),
+        ("balancer_leave = {}", two_nodes, 0.0),
+        ("balancer_join = {}", two_nodes, 0.0),
         ("registry_crash = {}", "design = 'registry'", 0.0),
         ("lie = {}", "", 0.0),
         ("inconsistent = {}", "", 0.0),
@@ -204,8 +205,8 @@ fn a_mild_slowdown_has_the_same_downtime_in_runs_of_any_length() {
 fn rare_errors_that_never_end_meet_a_limit_on_their_rate_but_not_on_their_number() {
     use SloVerdict::{Met, Unclear};
     let fleet = "servers.0.count = 200; workload.arrivals.poisson.rate = '400/s'; heartbeat = 'off'; \
-        workload.timeout = '1s'; slo.errors = '<= 100'";
-    let retries = "workload.retries = { max = 1, attempt_timeout = '200ms' }; slo.p99 = '<= 1s'";
+        clients.timeout = '1s'; slo.errors = '<= 100'";
+    let retries = "retries = { max = 1 }; timeouts.attempt = '200ms'; slo.p99 = '<= 1s'";
     for (fault, more, expected_errors, expected) in [
         ("crash.mode = 'hang'", "", 30.0, Unclear),
         ("crash = {}", "", 30.0, Unclear),
@@ -240,7 +241,7 @@ fn rare_errors_that_never_end_meet_a_limit_on_their_rate_but_not_on_their_number
 #[test]
 fn a_fault_that_ends_a_violation_does_not_excuse_it() {
     use SloVerdict::{Met, Missed};
-    let fleet = "workload.arrivals.poisson.rate = '1000/s'; workload.timeout = '1s'; \
+    let fleet = "workload.arrivals.poisson.rate = '1000/s'; clients.timeout = '1s'; \
         policy = 'least_connections'; slo.error_rate = '<= 1%'; slo.downtime = '<= 10s'";
     for (at, more, expected) in [
         ("10s", "", Missed),

@@ -87,7 +87,7 @@ mod tests {
             let is_word = !key.default.is_empty() && !key.default.contains(' ');
             if is_word && !key.is_required() && !is_named {
                 let path = key.path.replace(".N", ".0");
-                let parsed = parse_with(&[("nodes.count", "4"), (&path, key.default)]);
+                let parsed = parse_with(&[("balancers.count", "4"), (&path, key.default)]);
                 // Count only the errors that reject this value. Setting one key may create a table
                 // that lacks other required keys.
                 let errors = parsed.err().into_iter().flatten();
@@ -103,7 +103,7 @@ mod tests {
             "discovery.delay",
             "outlier_detection.cap",
             "outlier_detection.growth",
-            "workload.retries.avoid",
+            "retries.avoid",
         ];
         for key in KEYS
             .iter()
@@ -126,10 +126,7 @@ mod tests {
             .filter(|key| key.range.starts_with("a table, on"));
         let paths: Vec<String> = tables.map(|key| key.path.replace(".N", ".0")).collect();
         assert!(paths.iter().any(|path| path == "heartbeat"), "{paths:?}");
-        assert!(
-            !paths.iter().any(|path| path == "workload.hedge"),
-            "{paths:?}"
-        );
+        assert!(!paths.iter().any(|path| path == "hedge"), "{paths:?}");
         for path in &paths {
             let on = parse_with(&[(path, "off"), (path, "on")]);
             assert_eq!(on.ok(), parse_with(&[(path, "{}")]).ok(), "{path}");

@@ -108,7 +108,7 @@ impl SweepFile {
     }
 
     /// Returns the values that identify a combination in the results, as pairs such as
-    /// `("nodes.count", "4")`. There is one pair for each of [`Self::shown_keys`].
+    /// `("balancers.count", "4")`. There is one pair for each of [`Self::shown_keys`].
     pub fn coordinates(&self, combination: u64) -> impl Iterator<Item = (&str, &str)> {
         self.axes
             .iter()
@@ -440,7 +440,7 @@ impl<'f> ErrorList<'f> {
     /// Returns the error with enough context to reproduce it.
     ///
     /// A value of one axis may be invalid only together with certain values of the other axes. The
-    /// message then names the first such values, as in `(with nodes.count = 4)`.
+    /// message then names the first such values, as in `(with balancers.count = 4)`.
     fn with_context(&self, repeated: &RepeatedError) -> ConfigError {
         let mut error = repeated.error.clone();
         let is_from_option = self.file.keys().any(|key| {

@@ -11,7 +11,7 @@ use crate::sweep::values::{Quantity, Unit};
 
 /// The tables of a scenario that have the name of a column with a count or a verdict. An axis for such
 /// a table gets the suffix `_text`.
-const TAKEN_NAMES: [&str; 3] = ["servers", "requests", "slo"];
+const TAKEN_NAMES: [&str; 4] = ["servers", "balancers", "requests", "slo"];
 
 /// The columns of all axes of a sweep.
 pub struct Axes {
@@ -109,12 +109,12 @@ fn find_option(key: &str, texts: &[&str], scenarios: &[&Scenario]) -> Option<&'s
         {
             "service_time"
         }
-        ["nodes", "count"] if is_total(|scenario| scenario.nodes.count) => "balancers",
+        ["balancers", "count"] if is_total(|scenario| scenario.nodes.count) => "balancers",
         ["heartbeat", "interval"] => "heartbeat",
-        ["workload", "timeout"] => "timeout",
-        ["workload", "retries", "attempt_timeout"] => "attempt_timeout",
-        ["workload", "retries", "max"] => "retries",
-        ["workload", "client_retries", "max"] => "client_retries",
+        ["clients", "timeout"] => "timeout",
+        ["timeouts", "attempt"] => "attempt_timeout",
+        ["retries", "max"] => "retries",
+        ["clients", "retries", "max"] => "client_retries",
         [FAULTS] => "fault",
         _ => return None,
     };

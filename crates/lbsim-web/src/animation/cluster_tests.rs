@@ -11,7 +11,7 @@ const FLEET: &str = "name = 'fleet'
     duration = '4s'
     warmup = '0s'
     policy = 'two_choices'
-    nodes.count = 4
+    balancers.count = 4
     servers = [{ count = 5, concurrency = 4, service_time.exponential.mean = '20ms' }]
     workload.arrivals.poisson.rate = '300/s'
     heartbeat.interval = '200ms'";
@@ -46,7 +46,7 @@ fn messages(frames: &[Frame], kind: MessageKind) -> impl Iterator<Item = &Messag
 
 #[test]
 fn recording_changes_no_result_and_does_not_depend_on_threads() {
-    let node_crash = "[{ at = '1s', for = '1s', node_crash.nodes = '1..2' }]";
+    let node_crash = "[{ at = '1s', for = '1s', balancer_crash.balancers = '1..2' }]";
     let changes = [&[][..], &MONITORS, &[("faults", node_crash)], &[CHECKS]];
     for changes in changes {
         let mut recorded = run_with(changes, recording());
@@ -104,7 +104,7 @@ fn the_registry_receives_all_heartbeats() {
 /// Each node checks each server every 200 ms for 4 s. The last check can be in transit.
 #[test]
 fn health_checks_are_recorded_unless_a_partition_cuts_them_off() {
-    let partition = "[{ at = '0s', network = { nodes = '1..2', remote.servers = '3..4' } }]";
+    let partition = "[{ at = '0s', network = { balancers = '1..2', remote.servers = '3..4' } }]";
     let frames = run_with(&[CHECKS, ("faults", partition)], recording()).frames;
     for (node, server, expected) in [(0, 3, 19..=20), (1, 2, 19..=20), (1, 3, 0..=0)] {
         let checks = messages(&frames, MessageKind::HealthCheck);
@@ -196,7 +196,7 @@ fn a_proxy_believes_a_server_to_be_down_once_it_stops_using_it() {
         let changes = [
             CRASH,
             ("duration", "'12s'"),
-            ("nodes.count", "1"),
+            ("balancers.count", "1"),
             ("servers.0.count", "10"),
             ("policy", policy),
         ];
@@ -217,7 +217,7 @@ fn a_proxy_believes_a_server_to_be_down_once_it_stops_using_it() {
 fn a_large_fleet_is_sampled() {
     let changes = [
         ("duration", "'1s'"),
-        ("nodes.count", "20"),
+        ("balancers.count", "20"),
         ("servers.0.count", "250"),
         ("policy", "'round_robin'"),
         ("workload.arrivals.poisson.rate", "'4000/s'"),

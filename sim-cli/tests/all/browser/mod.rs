@@ -19,7 +19,7 @@ const SCENARIO: &str = r#"
 name = "twelve"
 duration = "10s"
 
-[nodes]
+[balancers]
 count = 2
 
 [[servers]]
@@ -256,7 +256,7 @@ fn watch_gossip_and_change_the_cluster(page: &mut Browser) {
         ));
         assert_eq!(page.run("animation.hasMessages(GOSSIP)"), has_gossip);
     }
-    page.run("requestChange('nodes', () => ({ edits: setEdit('nodes.count', 30) }))");
+    page.run("requestChange('nodes', () => ({ edits: setEdit('balancers.count', 30) }))");
     page.wait("$('.view').textContent.startsWith('8 of 30 load balancers')");
 }
 
@@ -398,8 +398,8 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     crate::support::sandbox::assert_contains(&screen, &cells);
 
     // Sliders show each proxy's own values. A slider that affects no side is disabled.
-    // The drain ends before HAProxy's timeout, so that the hanging requests stay unfinished.
-    let hangs = format!("drain = \"10s\"\n{SCENARIO}")
+    // The cooldown ends before HAProxy's timeout, so that the hanging requests stay unfinished.
+    let hangs = format!("cooldown = \"10s\"\n{SCENARIO}")
         .replace("timeout = \"1s\"", "")
         .replace("[policy.round_robin]\n[policy.two_choices]\n", HANGS);
     std::fs::write(&file, &hangs).expect("written");

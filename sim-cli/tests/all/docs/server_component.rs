@@ -34,7 +34,7 @@ fn the_guide_marks_a_slow_server_until_its_queue_is_empty() {
         duration = "4s"
         warmup = "0s"
         policy = "round_robin"
-        nodes.count = 1
+        balancers.count = 1
         workload.arrivals.constant.rate = "200/s"
         servers = [{ count = 4, concurrency = 1, service_time.constant.mean = "10ms" }]
         faults = [{ at = "1s", for = "1s", slow = { servers = "2..3", factor = 10 } }]

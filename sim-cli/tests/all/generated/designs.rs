@@ -207,7 +207,7 @@ pub fn restart_after_crash(case: &mut Case) -> OracleResult<()> {
     const TOLERANCE: f64 = 0.06;
 
     let fleet = case.draw_fleet(&DESIGNS.replace(' ', ","), "round_robin");
-    let stop = case.pick("node_crash node_leave");
+    let stop = case.pick("balancer_crash balancer_leave");
     let nodes = case.pick("1 100%");
     let options = format!(
         "{} --set panic_threshold=0.5 --warmup 12s --duration 17s --fault crash(at=1s,servers=75%)",
@@ -216,7 +216,7 @@ pub fn restart_after_crash(case: &mut Case) -> OracleResult<()> {
 
     let without = case.sweep(&options)?;
     let with = case.sweep(&format!(
-        "{options} --fault {stop}(at=5s,for=1s,nodes={nodes})"
+        "{options} --fault {stop}(at=5s,for=1s,balancers={nodes})"
     ))?;
 
     for (design, (without, with)) in DESIGNS.split(' ').zip(without.iter().zip(&with)) {
@@ -289,11 +289,11 @@ pub fn edge_cases(case: &mut Case) -> OracleResult<()> {
         "crash(servers=100%,for=3s) hang(servers=100%,for=3s) crash(for=3s) add(count=2) \
          slow(servers=100%,factor=20,for=1s) inconsistent(what=backwards,for=3s) inconsistent(for=3s) \
          inconsistent(what=conflicting,for=3s) heartbeat_loss(servers=100%,for=3s) pause(for=3s) \
-         node_crash(nodes=100%,for=2s) partition(for=3s) drain(for=3s) registry_crash(for=3s)",
+         balancer_crash(balancers=100%,for=2s) partition(for=3s) drain(for=3s) registry_crash(for=3s)",
     );
     options = format!("{options} --duration 20s --timeout 1s --fault {fault}");
     if case.chance(0.4) {
-        let other = case.pick("node_crash node_leave registry_crash partition");
+        let other = case.pick("balancer_crash balancer_leave registry_crash partition");
         options = format!("{options} --fault {other}(at=3s,for=3s)");
     }
 
@@ -341,7 +341,7 @@ pub fn edge_cases(case: &mut Case) -> OracleResult<()> {
 pub fn duration_free(case: &mut Case) -> OracleResult<()> {
     let design = case.pick(DESIGNS);
     let policy = case.pick(PLAIN_POLICIES);
-    let fault = case.pick("crash hang crash(for=2s) remove(grace=0s) node_crash");
+    let fault = case.pick("crash hang crash(for=2s) remove(grace=0s) balancer_crash");
     let options = format!(
         "{} --fault {fault}",
         case.draw_fleet(design, policy).options

@@ -21,7 +21,7 @@ const FAULTS: &[(&str, &str)] = &[
     ("unreachable", "servers=2"),
     ("slow", "factor=3 servers=100%,factor=2 service_time=1ms"),
     ("fail_fast", "share=0.5 checks=pass servers=100%"),
-    ("pause", "nodes=1 servers=100%"),
+    ("pause", "balancers=1 servers=100%"),
     ("flush_cache", ""),
     ("bad_requests", "every=500ms"),
     ("flap", "period=300ms mode=hang up=0.9"),
@@ -37,17 +37,17 @@ const FAULTS: &[(&str, &str)] = &[
     ("heartbeat_delay", "delay=200ms servers=100%"),
     ("lie", "latency=0 load=100"),
     ("inconsistent", "what=backwards what=conflicting share=0.5"),
-    ("node_crash", "nodes=100%"),
-    ("node_leave", ""),
-    ("node_join", ""),
+    ("balancer_crash", "balancers=100%"),
+    ("balancer_leave", ""),
+    ("balancer_join", ""),
     ("registry_crash", ""),
     ("reconnect", "clients=50"),
     ("spike", "factor=0.5 factor=10"),
-    ("partition", "one_way=true nodes=1,remote.servers=50%"),
+    ("partition", "one_way=true balancers=1,remote.servers=50%"),
     ("network", "delay=20ms share=0.3 traffic=requests"),
 ];
 /// The kinds of fault that take no `for`.
-const INSTANT_FAULTS: &str = "flush_cache bad_requests add remove restart node_join reconnect";
+const INSTANT_FAULTS: &str = "flush_cache bad_requests add remove restart balancer_join reconnect";
 
 /// Keys for `--set`, each with two values.
 pub const SETTINGS: &[(&str, &str)] = &[
@@ -56,18 +56,18 @@ pub const SETTINGS: &[(&str, &str)] = &[
     ("heartbeat.piggyback", "true false"),
     ("heartbeat.failure_timeout", "2s off"),
     ("heartbeat.synchronized", "true false"),
-    ("workload.timeout", "200ms 1s"),
-    ("workload.abort_on_close", "false true"),
-    ("workload.retries.max", "1 2"),
+    ("clients.timeout", "200ms 1s"),
+    ("timeouts.abort_on_close", "false true"),
+    ("retries.max", "1 2"),
     ("servers.0.backlog", "0 4"),
     ("servers.0.limit", "1 off"),
     ("on_no_server", "least_bad reject queue"),
     ("discovery.initial", "empty configured"),
     ("discovery.delay", "0s 300ms"),
-    ("discovery.slow_start.window", "1s off"),
+    ("slow_start.window", "1s off"),
     ("outlier_detection.consecutive_failures", "2 5"),
     ("panic_threshold", "0 0.5"),
-    ("nodes.failover_delay", "0s 300ms"),
+    ("balancers.failover_delay", "0s 300ms"),
     ("trust.factor", "2 4"),
     ("health_checks.interval", "200ms 500ms"),
 ];

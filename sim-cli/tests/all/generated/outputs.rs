@@ -24,7 +24,7 @@ const HEADING_KEYS: [&str; 9] = [
     "max_ejected",
     "max_fails",
     "discovery.",
-    "workload.retries.",
+    "retries.",
 ];
 
 /// Groups of options, of which a command takes at most one each. Brackets enclose the values that the
@@ -43,9 +43,9 @@ const RECOGNIZABLE_OPTIONS: [&str; 9] = [
      --set=servers.0.service_time={lognormal={mean='[23]ms',cv=[1.1]}}",
     "--set=servers.1.count=[11] --set=servers.0.speed=[1.4] --set=servers.N.backlog=[19] --concurrency=[11]",
     "--heartbeat=[310]ms --set=heartbeat.loss=[17]% --set=heartbeat.failure_timeout=[910]ms",
-    "--timeout=[870]ms --attempt-timeout=[870]ms --set=workload.hedge.after=[87]ms",
+    "--timeout=[870]ms --attempt-timeout=[870]ms --set=hedge.after=[87]ms",
     "--set=outlier_detection.base_time=[37]s --set=outlier_detection.success_rate.min_requests=[37] \
-     --set=health_checks.timeout=[370]ms --set=discovery.slow_start.window=[37]s",
+     --set=health_checks.timeout=[370]ms --set=slow_start.window=[37]s",
     "--set=workload.arrivals={diurnal={mean='[79]/s',amplitude=[0.47],period='[4.7]s'}} --rate=[79]/s",
     "--balancers=2,3 --set=trust=off,on --design=broadcast,gossip --slo=p99=[830]ms",
 ];
@@ -93,7 +93,7 @@ fn check_request_counts(case: &Case, run: &Row) -> OracleResult<()> {
 
     for (name, columns) in [
         ("periods", "arrived errors"),
-        ("nodes", "arrived ok lost error_responses"),
+        ("balancers", "arrived ok lost error_responses"),
     ] {
         let mut rows = case.table(name);
         rows.retain(|row| row["replication"] == run["replication"]);

@@ -8,20 +8,20 @@ use super::draw::DESIGNS;
 
 /// Faults that can end, each without its closing parenthesis.
 const TEMPORARY_FAULTS: &str = "crash(servers=1 crash(servers=3 hang(servers=1 fail_fast(servers=1 \
-    pause(servers=2 node_crash(nodes=1 slow(servers=2,factor=5 slow(servers=100%,factor=1.5 \
-    spike(factor=1.5 spike(factor=3 partition(nodes=1,remote.servers=2";
+    pause(servers=2 balancer_crash(balancers=1 slow(servers=2,factor=5 slow(servers=100%,factor=1.5 \
+    spike(factor=1.5 spike(factor=3 partition(balancers=1,remote.servers=2";
 
 /// Draws an idle fleet that needs long to notice a fault.
 fn draw_slow_detection(case: &mut Case) -> String {
     let design = case.pick(DESIGNS);
     let interval = case.pick("1s 10s 30s");
     let fault = case.pick(
-        "crash hang restart restart(batch=50%) restart(grace=0s) remove(grace=0s) fail_fast node_crash \
+        "crash hang restart restart(batch=50%) restart(grace=0s) remove(grace=0s) fail_fast balancer_crash \
          crash(for=45s) fail_fast(for=45s) inconsistent(what=backwards,servers=100%,for=100s) \
          heartbeat_loss(servers=100%,for=200s) pause(for=45s) spike(factor=50,for=5s)",
     );
     let setting = case.pick(
-        "workload.timeout=5s workload.timeout=off discovery.delay=30s nodes.failover_delay=60s",
+        "clients.timeout=5s clients.timeout=off discovery.delay=30s balancers.failover_delay=60s",
     );
     format!(
         "--servers 4 --rate 20/s --policy round_robin --design {design} --heartbeat {interval} \
@@ -40,7 +40,7 @@ fn draw_slow_return(case: &mut Case) -> String {
     let fault =
         case.pick("crash(for=2s) crash(for=70s) fail_fast(for=70s) hang add restart(servers=1)");
     let setting = case.pick(
-        "discovery.slow_start.window=120s servers.0.cold_start={factor=3,decay=\"30s\"} \
+        "slow_start.window=120s servers.0.cold_start={factor=3,decay=\"30s\"} \
          servers.0.liveness.interval=10s outlier_detection.max_ejected=0.5",
     );
     format!(
@@ -104,9 +104,9 @@ pub fn unused_backup(case: &mut Case) -> OracleResult<()> {
     let policy = case.pick("round_robin lowest_latency adaptive prequal haproxy nginx envoy");
     let service_time = case.pick("100ms 300ms");
     let load = case.pick("30% 30% 150%");
-    let fault = case.pick("none slow(servers=0..4,factor=4) spike(factor=5,for=20s) node_crash");
-    let setting =
-        case.pick("servers.0.backlog=8 workload.hedge.after=300ms discovery.slow_start.window=60s");
+    let fault =
+        case.pick("none slow(servers=0..4,factor=4) spike(factor=5,for=20s) balancer_crash");
+    let setting = case.pick("servers.0.backlog=8 hedge.after=300ms slow_start.window=60s");
     let options = format!(
         "--set servers=[{{count=4,concurrency=4,service_time.exponential.mean=\"{service_time}\"}}] --balancers 2 \
          --replications 1 --seed {seed} --policy {policy} --rate {load} --fault {fault} --set {setting}"

@@ -34,7 +34,7 @@ settings! {
         "seeds" => seeds: Range<u32> = 0..DEFAULT_SEEDS_END,
             CustomType {
                 unit: "ids",
-                range_text: "ids of nodes, 0..3 (3 excluded)",
+                range_text: "IDs of load balancers, 0..3 (3 excluded)",
                 read: read_ids,
                 write: |ids| Some(format!("{ids:?}").into()),
             },
@@ -69,12 +69,17 @@ impl MembershipConfig {
         let seeds = &self.seeds;
         let message = ErrorMessage::new("is an empty range, so no load balancer could join")
             .help("the end is excluded, so \"0..1\" selects only load balancer 0");
-        checker.check(seeds.start < seeds.end, "seeds", &["nodes.count"], message);
+        checker.check(
+            seeds.start < seeds.end,
+            "seeds",
+            &["balancers.count"],
+            message,
+        );
 
         let nodes = checker.limits.nodes;
         let message = ErrorMessage::new("includes load balancers that do not exist")
             .allowed(format!("IDs within 0..{nodes}"));
-        checker.check(seeds.end <= nodes, "seeds", &["nodes.count"], message);
+        checker.check(seeds.end <= nodes, "seeds", &["balancers.count"], message);
     }
 }
 
@@ -112,7 +117,7 @@ fn read_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Range<u3
         reject_ids(
             reader,
             item,
-            "nodes",
+            "balancers",
             "an ID range such as \"0..3\" (end excluded)",
         );
     }

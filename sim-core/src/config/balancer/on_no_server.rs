@@ -39,7 +39,7 @@ impl Scenario {
             *is_only_for_full = true;
         }
         if !root.has("on_no_server.queue.timeout") {
-            let deadline_ns = self.workload.attempts.deadline_ns();
+            let deadline_ns = self.handling.deadline_ns();
             let max_ns = deadline_ns.unwrap_or(MAX_DURATION_NS) / TIMEOUT_DIVISOR;
             let wait_ns = wait_ms.saturating_mul(MILLISECOND).max(*timeout_ns);
             *timeout_ns = wait_ns.min(max_ns).max(1);
@@ -63,13 +63,13 @@ mod tests {
         let rows = [
             (199, "", queue(100, 1_000, true)),
             (201, "", queue(100, 1_005, true)),
-            (10, "workload.timeout = '4004ms'", queue(100, 1_000, true)),
-            (10, "workload.timeout = '3996ms'", queue(100, 999, true)),
-            (900, "workload.proxy_timeout = '8s'", queue(100, 2_000, true)),
+            (10, "clients.timeout = '4004ms'", queue(100, 1_000, true)),
+            (10, "clients.timeout = '3996ms'", queue(100, 999, true)),
+            (900, "timeouts.request = '8s'", queue(100, 2_000, true)),
             (900, "on_no_server = 'queue'", queue(100, 4_500, true)),
             (900, "on_no_server.queue.limit = 7", queue(7, 4_500, true)),
             (900, "on_no_server.queue.only_full = false", queue(100, 4_500, false)),
-            (900, "on_no_server.queue.timeout = '3s'\nworkload.timeout = '1s'", queue(100, 3_000, true)),
+            (900, "on_no_server.queue.timeout = '3s'\nclients.timeout = '1s'", queue(100, 3_000, true)),
             (900, "on_no_server = 'reject'", OnNoServer::Reject),
             (900, "policy.random.capacity_gate = true", queue(100, 4_500, true)),
             (900, "policy = 'random'", OnNoServer::Reject),

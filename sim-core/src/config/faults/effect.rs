@@ -98,7 +98,7 @@ impl FaultKind {
             Self::Inconsistent { servers, .. } => (Some((Aspect::ReportValidity, servers)), Impact::Silences, Stated),
             Self::NodeCrash { nodes } | Self::NodeLeave { nodes } => (Some((Aspect::Node, nodes)), Impact::None, Stated),
             Self::NodeJoin { nodes } => (Some((Aspect::Node, nodes)), Impact::Adds,
-                Fixed(0, "to remove the load balancer later, add a `node_leave` fault")),
+                Fixed(0, "to remove the load balancer later, add a `balancer_leave` fault")),
             Self::RegistryCrash {} | Self::Spike { .. } => (None, Impact::None, Stated),
             Self::Reconnect { .. } => (None, Impact::None, Fixed(0, "`within` sets how long clients take to reconnect")),
             Self::Network { network } if network.is_partition() => (None, Impact::Partitions, Stated),

@@ -58,7 +58,7 @@ impl Scenario {
                 .saturating_add(restart_ns.unwrap_or(0)),
         };
 
-        let slow_start = self.health.discovery.slow_start;
+        let slow_start = self.health.slow_start;
         let window_ns = slow_start.map_or(0, |slow_start| slow_start.window_ns);
         let mut ramp_ns = self.readmission_ns(outage_ns).saturating_add(window_ns);
 
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn each_term_of_the_recovery_can_decide() {
         let crash = "for = '2s', crash = {}";
-        let slow = "discovery.slow_start.window = '60s'";
+        let slow = "slow_start.window = '60s'";
         let cold = "servers.0.cold_start = { factor = 3, decay = '100s' }";
         let mild = "servers.0.cold_start = { factor = 1.25, decay = '100s' }";
         let probe = "servers.0.liveness = { interval = '10s', restart = '7s' }";
@@ -211,7 +211,7 @@ mod tests {
             ("crash = {}", &[slow, cold, probe], 0),
             ("for = '2s', spike = {}", &[slow, cold, probe], 0),
             ("for = '2s', slow = {}", &[slow, cold, probe], 0),
-            ("for = '2s', pause.nodes = 1", &[slow, cold, probe], 0),
+            ("for = '2s', pause.balancers = 1", &[slow, cold, probe], 0),
             // The process keeps running.
             ("for = '2s', drain = {}", &[slow, cold], 60),
             ("for = '2s', network.servers = 1", &[slow, cold], 60),

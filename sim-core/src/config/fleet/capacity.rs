@@ -135,7 +135,7 @@ impl Scenario {
         if may_lower_load
             || self.accepts_faults
             || !self.extensions.is_empty()
-            || self.workload.attempts.can_cancel()
+            || self.handling.can_cancel()
             || self.closed_loops().any(|clients| clients.is_some())
         {
             return 0.0;
@@ -238,11 +238,8 @@ mod tests {
             ("faults = [{ at = '1s', slow.factor = 1 }]", 0.5),
             ("faults = [{ at = '1s', crash = {} }]", 0.5),
             ("faults = [{ at = '1s', lie = {} }]", 0.5),
-            ("workload.timeout = '1s'", 0.5),
-            (
-                "workload.timeout = '1s'\nworkload.cancel_on_timeout = true",
-                0.0,
-            ),
+            ("clients.timeout = '1s'", 0.5),
+            ("clients.timeout = '1s'\ntimeouts.cancel = true", 0.0),
         ] {
             let keys = format!("workload.arrivals.poisson.rate = '8000/s'\n{changes}");
             let keys = if changes.starts_with("workload.arrivals") {

@@ -12,16 +12,16 @@ use crate::util::time::MILLISECOND;
 
 /// Scenario changes that enable every optional system except those of [`WITH_REGISTRY`] and
 /// [`WITH_DISCOVERY`].
-const ALL_FEATURES: &str = r#"nodes.count = 3
+const ALL_FEATURES: &str = r#"balancers.count = 3
     gossip = {}
     view.oracle = true
     workload.sessions = { count = 100 }
-    workload.client_retries.max = 1
+    clients.retries.max = 1
     workload.arrivals = { trace = { file = "trace.csv" } }
-    faults = [{ at = "1s", crash.servers = "0..1" }, { at = "2s", node_crash.nodes = "0..1" }]"#;
+    faults = [{ at = "1s", crash.servers = "0..1" }, { at = "2s", balancer_crash.balancers = "0..1" }]"#;
 
 /// Scenario changes that enable the registry, which cannot be combined with gossip.
-const WITH_REGISTRY: &str = "nodes.count = 3\nheartbeat.fanout = 'registry'";
+const WITH_REGISTRY: &str = "balancers.count = 3\nheartbeat.fanout = 'registry'";
 
 /// Scenario changes that enable the announcements of service discovery, which replace heartbeats.
 const WITH_DISCOVERY: &str =
@@ -75,7 +75,7 @@ fn every_system_gives_the_same_result_on_several_threads() {
     for changes in [
         ALL_FEATURES,
         WITH_REGISTRY,
-        "nodes.count = 3\ndesign = 'polling'",
+        "balancers.count = 3\ndesign = 'polling'",
     ] {
         let scenario = base_scenario_with(changes);
         let run = |threads| {
@@ -106,12 +106,12 @@ fn every_system_gives_the_same_result_on_several_threads() {
 
 #[test]
 fn systems_that_a_scenario_does_not_need_are_left_out() {
-    assert_eq!(count_systems("nodes.count = 3"), [4, 2]);
+    assert_eq!(count_systems("balancers.count = 3"), [4, 2]);
 }
 
 #[test]
 fn a_small_fleet_has_the_same_control_systems_and_the_event_loop() {
-    let scenario = base_scenario_with("nodes.count = 3");
+    let scenario = base_scenario_with("balancers.count = 3");
     let params = RunParams::new(&scenario, 0);
     let world = spawn_fleet(&scenario, params, Options::default());
     let mut world = world.expect("there is no trace");
@@ -129,7 +129,7 @@ fn an_unordered_system_with_conflicting_access_is_an_error() {
         TickSchedules {
             control, requests, ..
         },
-    ) = build("nodes.count = 3");
+    ) = build("balancers.count = 3");
     for mut schedule in [control, requests] {
         let error = schedule
             .add_systems(read_views)
@@ -153,7 +153,7 @@ fn an_unordered_system_with_conflicting_access_is_an_error() {
 #[test]
 fn nodes_cannot_see_the_true_state_of_servers() {
     fn write_servers(_: Query<&mut Server>) {}
-    let (mut world, _) = build("nodes.count = 3");
+    let (mut world, _) = build("balancers.count = 3");
     let node_systems = (
         merge::merge,
         gossip::gossip,

@@ -31,8 +31,8 @@ columns! {
     picks_share: "share" = ratio(server.picks, r.picks);
     /// Share of what requests needed that the server had cached.
     cache_hit_ratio: "share" [Cache] = ratio(server.cache_hits, server.cache_requested);
-    /// Nodes that have the server in their subset when the run ends; unknown without `[subset]`.
-    connections: "nodes" [Subset] = s.subset.map(|_| server.connections);
+    /// Load balancers that have the server in their subset when the run ends; unknown without `[subset]`.
+    connections: "balancers" [Subset] = s.subset.map(|_| server.connections);
     /// Attempts admitted in the whole run.
     admitted_total: "attempts" = server.admitted;
     /// Attempts rejected because the server was full.
@@ -44,7 +44,7 @@ columns! {
     /// Attempts that the server admitted and then shed.
     shed_total: "attempts" [Shedding] = server.shed;
     /// Attempts that were canceled at the server.
-    cancelled_total: "attempts" [AbandonedAttempts] = server.cancelled;
+    canceled_total: "attempts" [AbandonedAttempts] = server.cancelled;
     /// Attempts that found the server down.
     arrived_dead_total: "attempts" [Faults] = server.arrived_dead;
     /// Attempts to which the server returned an error.
@@ -56,48 +56,48 @@ columns! {
 }
 
 columns! {
-    /// The columns of `nodes.csv`, which has one row per node.
+    /// The columns of `balancers.csv`, which has one row per load balancer.
     NODE_COLUMNS = (s, r, i) { let node = r.nodes.get(i)?; }
 
-    /// Number of the node, from 0.
-    node: "id" = i;
-    /// Number of the node's zone, as in `servers.csv`.
+    /// Number of the load balancer, from 0.
+    balancer: "id" = i;
+    /// Number of the load balancer's zone, as in `servers.csv`.
     zone: "id" [Zones] = s.zone_of_node(i as u32);
-    /// Requests that arrived at the node in the window.
+    /// Requests that arrived at the load balancer in the window.
     arrived: "requests" = node.measured.arrived;
-    /// The node's requests of the window that got a successful response in time.
+    /// The load balancer's requests of the window that got a successful response in time.
     ok: "requests" = node.measured.count(RequestOutcome::Ok);
-    /// The node's requests of the window that found no eligible server.
+    /// The load balancer's requests of the window that found no eligible server.
     rejected: "requests" = node.measured.count(RequestOutcome::Rejected);
-    /// The node's requests of the window that full servers rejected.
+    /// The load balancer's requests of the window that full servers rejected.
     full: "requests" = node.measured.count(RequestOutcome::Full);
-    /// The node's requests of the window that were refused by servers that were down.
+    /// The load balancer's requests of the window that were refused by servers that were down.
     refused: "requests" = node.measured.count(RequestOutcome::Refused);
-    /// The node's requests of the window for which the client timed out.
+    /// The load balancer's requests of the window for which the client timed out.
     timed_out: "requests" = node.measured.count(RequestOutcome::TimedOut);
-    /// The node's requests of the window that got an error response.
+    /// The load balancer's requests of the window that got an error response.
     error_responses: "requests" = node.measured.count(RequestOutcome::Failed);
-    /// The node's requests of the window that were lost in a crash, or found no load balancer.
+    /// The load balancer's requests of the window that were lost in a crash, or found no load balancer.
     lost: "requests" = node.measured.count(RequestOutcome::Lost);
-    /// The node's requests of the window that were in flight at the end of the run.
+    /// The load balancer's requests of the window that were in flight at the end of the run.
     in_flight: "requests" = node.measured.count(RequestOutcome::InFlight);
     /// `ok` divided by `arrived`.
     success_rate: "share" = ratio(node.measured.count(RequestOutcome::Ok), node.measured.arrived);
-    /// Mean latency of the node's requests, as in `runs.csv`.
+    /// Mean latency of the load balancer's requests, as in `runs.csv`.
     latency_ms_mean: "ms" = mean_ms(node.latency_sum_ns, node.measured.with_latency());
-    /// Attempts that the node sent in the whole run.
+    /// Attempts that the load balancer sent in the whole run.
     dispatched_total: "attempts" = node.dispatched;
-    /// Attempts that the node sent to servers in other zones, after the warm-up.
+    /// Attempts that the load balancer sent to servers in other zones, after the warm-up.
     crossed: "attempts" [Zones] = s.zone_of_node(i as u32).map(|_| node.cross_zone);
     /// Attempts after the first one of their request.
-    retried_total: "attempts" [Retries] = node.retried;
-    /// Retries that the node's budget denied.
+    retries_total: "attempts" [Retries] = node.retried;
+    /// Retries that the load balancer's budget denied.
     retries_denied_total: "attempts" [Retries] = node.retries_denied;
-    /// Heartbeats that the node received.
+    /// Heartbeats that the load balancer received.
     reports_total: "heartbeats" [Heartbeats] = node.reports;
-    /// Packets that the node sent to other nodes.
+    /// Packets that the load balancer sent to other load balancers.
     peer_messages_total: "packets" [PeerMessages] = node.peer_messages;
-    /// Bytes that the node sent to other nodes, including headers.
+    /// Bytes that the load balancer sent to other load balancers, including headers.
     peer_bytes_total: "bytes" [PeerMessages] = node.peer_bytes;
 }
 
@@ -170,16 +170,16 @@ columns! {
     view_available_share: "share" = ratio(bin.view_available, bin.view_samples);
     /// Largest share of one server in the picks of a heartbeat interval that ended in this one.
     herd_share: "share" = (bin.herd_max_ppm > 0).then(|| bin.herd_max_ppm as f64 / 1e6);
-    /// Share of the servers for which two nodes hold different reports.
+    /// Share of the servers for which two load balancers hold different reports.
     view_divergence: "share" [Heartbeats] = ratio(bin.view_divergent, bin.view_compared);
-    /// Heartbeats received, probes, load signals, health checks and packets between nodes.
+    /// Heartbeats received, probes, load signals, health checks and packets between load balancers.
     control_messages: "packets" = bin.control.messages();
     /// Size of the `control_messages`, including headers, and of the load reports in responses.
     control_bytes: "bytes" = control_bytes(s, &bin.control);
-    /// Nodes that are up at the end of the interval.
-    nodes_up: "nodes" = bin.nodes_up;
-    /// Mean number of live members that a live node knows, including itself.
-    members_known: "nodes" [Membership] = ratio(bin.members_known, bin.nodes_up);
-    /// Smallest number of live members that a live node knows.
-    members_known_min: "nodes" [Membership] = (bin.nodes_up > 0).then_some(bin.members_known_min);
+    /// Load balancers that are up at the end of the interval.
+    balancers_up: "balancers" = bin.nodes_up;
+    /// Mean number of live members that a live load balancer knows, including itself.
+    members_known: "balancers" [Membership] = ratio(bin.members_known, bin.nodes_up);
+    /// Smallest number of live members that a live load balancer knows.
+    members_known_min: "balancers" [Membership] = (bin.nodes_up > 0).then_some(bin.members_known_min);
 }

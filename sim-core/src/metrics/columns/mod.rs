@@ -603,7 +603,7 @@ fn group(scenario: &Scenario, index: usize) -> Option<(usize, &ServerGroup)> {
     Some((number, group))
 }
 
-/// The columns that follow the axes in `servers.csv`, `nodes.csv` and the time series.
+/// The columns that follow the axes in `servers.csv`, `balancers.csv` and the time series.
 #[doc(hidden)]
 pub const DETAIL_KEYS: [KeyColumn; 2] = [POLICY_KEY, REPLICATION_KEY];
 

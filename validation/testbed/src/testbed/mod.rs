@@ -384,7 +384,7 @@ impl<'a> Testbed<'a> {
     /// Sends the request with this index to its proxy, on an idle connection if there is one.
     fn send(&mut self, number: usize) -> io::Result<()> {
         let request = self.requests[number];
-        if let Some(timeout_ns) = self.params.workload.attempts.timeout_ns {
+        if let Some(timeout_ns) = self.params.handling.clients.timeout_ns {
             let due_ns = request.at_ns + timeout_ns;
             self.timers
                 .push(Reverse((due_ns, Timer::ClientTimeout(number))));

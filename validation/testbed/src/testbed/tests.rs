@@ -11,7 +11,7 @@ use super::*;
 const SCENARIO: &str = "name = 'app'
     duration = '10s'
     warmup = '0s'
-    nodes.count = 1
+    balancers.count = 1
     policy = 'round_robin'
     workload.arrivals.poisson.rate = '100/s'
     servers = [{ count = 1, concurrency = 1, backlog = 0, service_time.constant.mean = '1s' }]";
@@ -182,7 +182,7 @@ fn a_bad_request_fails_on_a_healthy_server_and_is_not_measured() {
 
 #[test]
 fn a_request_in_flight_at_the_end_has_failed_only_if_it_is_measured() {
-    let trial = trial("drain = '1s'");
+    let trial = trial("cooldown = '1s'");
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = proxy.local_addr().expect("bound").port();
     for (number, failures) in [(0, 1), (trial.requests.len() - 1, 0)] {

@@ -126,7 +126,7 @@ function drawRegistry(pen, { events, step_s }, i, registry, boxes) {
 /** Draws the nodes. A node that believes servers to be down says so. */
 function drawNodes(pen, { events, step_s }, side, i, boxes, selectedNode) {
   const { nodes } = side.frames[i];
-  const joins = events.filter(event => event.kind === 'node_join' && event.from_s > i * step_s);
+  const joins = events.filter(event => event.kind === 'balancer_join' && event.from_s > i * step_s);
   const notStarted = joins.flatMap(event => expandIds(event.ids));
   boxes.forEach((box, id) => {
     const node = nodes[id];

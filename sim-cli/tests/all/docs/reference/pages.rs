@@ -124,7 +124,7 @@ fn detail_files() -> String {
         ("periods.csv", &[], PERIOD_COLUMNS),
         ("servers.csv", &SERVER_NAME_KEYS, SERVER_COLUMNS),
         ("server_series.csv", &[], SERVER_SERIES_COLUMNS),
-        ("nodes.csv", &[], NODE_COLUMNS),
+        ("balancers.csv", &[], NODE_COLUMNS),
     ];
 
     let mut page = String::new();

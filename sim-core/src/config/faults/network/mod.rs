@@ -30,11 +30,11 @@ settings! {
     /// The keys of the fault `network`.
     pub struct NetworkFault {
         /// Load balancers whose messages are affected.
-        "nodes" => nodes: Option<Targets> = None, optional(NODES);
-        /// Servers whose messages are affected. They are on the same side as `nodes`. For the paths from
-        /// `nodes` to some servers, use `remote.servers`.
+        "balancers" => nodes: Option<Targets> = None, optional(NODES);
+        /// Servers whose messages are affected. They are on the same side as `balancers`. For the paths from
+        /// `balancers` to some servers, use `remote.servers`.
         "servers" => servers: Option<Targets> = nodes.is_none().then_some(ONE), optional(SERVERS),
-            "1, unless `nodes` is set";
+            "1, unless `balancers` is set";
         /// The other end of the messages. Only the default includes the registry.
         "remote" => remote: Remote = Remote::default(), Table, "everything else";
         /// Whether only messages to the other end are affected.
@@ -53,7 +53,7 @@ settings! {
     /// The other end of the messages that a `network` fault affects.
     pub struct Remote {
         /// Load balancers at the other end.
-        "nodes" => nodes: Option<Targets> = None, optional(NODES);
+        "balancers" => nodes: Option<Targets> = None, optional(NODES);
         /// Servers at the other end.
         "servers" => servers: Option<Targets> = None, optional(SERVERS);
     }
@@ -168,7 +168,7 @@ impl NetworkFault {
         self.targets(side, selector).map_or(0, Targets::count)
     }
 
-    /// Returns the value of the key `nodes` or `servers` of `side`.
+    /// Returns the value of the key `balancers` or `servers` of `side`.
     const fn targets(&self, side: Side, selector: Selector) -> Option<&Targets> {
         match (side, selector) {
             (Side::Local, Selector::Nodes) => self.nodes.as_ref(),

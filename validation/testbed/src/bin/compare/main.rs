@@ -49,7 +49,7 @@ const CASES: [Case; 7] = [
     ),
     (
         "Two generations, 32 proxies",
-        &[("servers", TWO_GENERATIONS), ("nodes.count", "32")],
+        &[("servers", TWO_GENERATIONS), ("balancers.count", "32")],
         Whole,
     ),
     (
@@ -441,15 +441,15 @@ mod tests {
         let short = [
             ("duration", "3s"),
             ("warmup", "0s"),
-            ("nodes.count", "2"),
+            ("balancers.count", "2"),
             ("servers.0.count", "4"),
             ("servers.0.cores", "64"),
             ("servers.0.concurrency", "200"),
             ("servers.0.cpu_time", "5ms"),
             ("servers.0.service_time.exponential.mean", "10ms"),
             ("workload.arrivals.poisson.rate", "200/s"),
-            ("workload.timeout", "60s"),
-            ("drain", "60s"),
+            ("clients.timeout", "60s"),
+            ("cooldown", "60s"),
             (
                 "faults",
                 "[{ at = '0s', fail_fast = { servers = '0..1', checks = 'pass' } }]",
