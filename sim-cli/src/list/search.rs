@@ -3,6 +3,7 @@
 use lbsim_report::format::concepts::{Concept, find_spelled_key};
 use lbsim_runner::study::KEYS;
 use sim_core::config::policies_known_as;
+use sim_core::settings::suggest::mentions;
 
 use super::terms::is_known_as;
 use super::{Example, FAULT_PATH, Fault, Key, Metric, Policy};
@@ -182,14 +183,6 @@ pub fn find_mention(entry: &impl Searchable, word: &str) -> Option<String> {
     let sentences = entry.description().split_inclusive(". ").map(str::to_owned);
     let mut texts = sentences.chain(entry.other_texts());
     texts.find(|text| mentions(text, word))
-}
-
-/// Returns whether a word of `text` starts with `word`. So `eject` finds `ejection`, but not `reject`.
-pub fn mentions(text: &str, word: &str) -> bool {
-    let text = text.to_lowercase();
-    let word = word.to_lowercase();
-    text.match_indices(&word)
-        .any(|(start, _)| !text[..start].ends_with(char::is_alphanumeric))
 }
 
 #[cfg(test)]

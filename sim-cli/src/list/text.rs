@@ -13,8 +13,9 @@ use sim_core::config::PolicyConfig;
 use sim_core::engine::prelude::CustomExtension;
 use sim_core::metrics::MetricId;
 use sim_core::settings::path_covers;
+use sim_core::settings::suggest::mentions;
 
-use crate::list::search::{Matches, Searchable, find_mention, mentions};
+use crate::list::search::{Matches, Searchable, find_mention};
 use crate::list::{
     Example, Fault, Input, Key, Metric, Paper, Policy, PolicyKind, ProxySetting, terms,
 };

@@ -20,7 +20,9 @@ pub fn nearest<'k>(word: &str, names: &[&'k str]) -> Option<&'k str> {
         .take(MAX_COMPARED_CHARS)
         .collect::<String>()
         .to_lowercase()
-        .replace('-', "_");
+        .replace('-', "_")
+        // The specification calls a load balancer a node, so its readers try that word.
+        .replace("node", "balancer");
 
     let closest = names
         .iter()
@@ -62,16 +64,24 @@ pub(crate) fn did_you_mean_any(word: &str, names: &[&str]) -> Option<String> {
 }
 
 /// Formats a "did you mean" hint with the first [`MAX_SUGGESTIONS`] of `suggestions`, if there are any.
-pub(crate) fn did_you_mean_one_of(suggestions: &[&str]) -> Option<String> {
+pub fn did_you_mean_one_of(suggestions: &[impl AsRef<str>]) -> Option<String> {
     let quoted: Vec<String> = suggestions
         .iter()
         .take(MAX_SUGGESTIONS)
-        .map(|name| format!("`{name}`"))
+        .map(|name| format!("`{}`", name.as_ref()))
         .collect();
     Some(match quoted.split_last()? {
         (only, []) => format!("did you mean {only}?"),
         (last, others) => format!("did you mean {} or {last}?", others.join(", ")),
     })
+}
+
+/// Returns whether a word of `text` starts with `word`. So `eject` finds `ejection`, but not `reject`.
+pub fn mentions(text: &str, word: &str) -> bool {
+    let text = text.to_lowercase();
+    let word = word.to_lowercase();
+    text.match_indices(&word)
+        .any(|(start, _)| !text[..start].ends_with(char::is_alphanumeric))
 }
 
 #[cfg(test)]
@@ -86,6 +96,19 @@ mod tests {
         assert_eq!(hint("P2C").as_deref(), Some(both));
         assert_eq!(hint("randon").as_deref(), Some("did you mean `random`?"));
         assert_eq!((hint("weather"), hint("")), (None, None));
+    }
+
+    #[test]
+    fn the_word_node_leads_to_the_name_with_balancer() {
+        let names = [
+            "balancers",
+            "balancer_crash",
+            "balancer_leave",
+            "crash",
+            "zones",
+        ];
+        assert_eq!(nearest("nodes", &names), Some("balancers"));
+        assert_eq!(nearest("node_crash", &names), Some("balancer_crash"));
     }
 
     #[test]

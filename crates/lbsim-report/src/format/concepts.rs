@@ -84,7 +84,7 @@ impl Concept {
             (ErrorKind::UnknownKey, [QuickFix::Replace(name)]) => {
                 !contains_any(name, &concept.names)
             }
-            (ErrorKind::UnknownKey, _) => error.fix.is_none(),
+            (ErrorKind::UnknownKey, _) => error.fix.is_none() || error.is_fix_a_guess,
             // The parser reports `--set servers.capacity=8` as an invalid index.
             _ => table == "servers",
         };
@@ -96,8 +96,10 @@ impl Concept {
         let name = match error.kind {
             ErrorKind::UnknownKey => error.key.strip_prefix("workload.").unwrap_or(&error.key),
             // `--set servers=4` is a type error, because `servers` is a list. For the same mistake in
-            // a file, the parser's own advice is more useful.
-            ErrorKind::WrongType if error.origin != Origin::File => &error.key,
+            // a file, the parser's own advice is more useful, if it has any.
+            ErrorKind::WrongType if error.origin != Origin::File || error.fix.is_none() => {
+                &error.key
+            }
             _ => return None,
         };
         Self::of_option(&name.replace('_', "-"))

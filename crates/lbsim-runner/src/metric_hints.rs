@@ -1,0 +1,55 @@
+//! Leads from an unknown metric to the metric that the user probably meant.
+
+use sim_core::metrics::declared_metrics;
+use sim_core::settings::suggest::{did_you_mean_one_of, mentions, nearest};
+use sim_core::util::format::unique;
+
+/// Formats a "did you mean" hint for the unknown metric `name`. Returns `None` if no metric resembles it.
+///
+/// The hint names the metric that `name` misspells, and then the metrics that `lbsim list metrics NAME`
+/// finds: first by their name, and then by their description.
+pub fn suggest_metrics(name: &str) -> Option<String> {
+    let mut names = Vec::new();
+    let mut named = Vec::new();
+    let mut described = Vec::new();
+    for metric in declared_metrics() {
+        names.extend(metric.id.short_names().chain([metric.name]));
+        if metric.name.contains(name) {
+            named.push(metric.name);
+        } else if mentions(metric.meaning, &name.replace('_', " ")) {
+            described.push(metric.name);
+        }
+    }
+
+    // A misspelling is the more distant match if the name is part of another name.
+    let misspelled = if named.is_empty() {
+        nearest(name, &names)
+    } else {
+        None
+    };
+    did_you_mean_one_of(&unique(
+        misspelled.into_iter().chain(named).chain(described),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metric_is_found_by_its_spelling_its_name_or_its_description() {
+        for (name, expected) in [
+            ("eror_rate", "error_rate"),
+            ("max_node_requests_per_s", "max_balancer_requests_per_s"),
+            ("hedges_w", "hedges_won_total"),
+            ("throughput", "goodput_per_s"),
+        ] {
+            let hint = suggest_metrics(name).unwrap_or_default();
+            assert!(
+                hint.starts_with(&format!("did you mean `{expected}`")),
+                "{hint}"
+            );
+        }
+        assert_eq!(suggest_metrics("weather"), None);
+    }
+}
