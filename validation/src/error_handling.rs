@@ -36,7 +36,23 @@ struct Recording {
     otherwise: String,
 }
 
-/// The value of one metric that other runs are compared with.
+impl Recording {
+    /// Returns the first two columns of its row.
+    fn label(&self) -> String {
+        format!("{},{}", self.cell, self.test)
+    }
+
+    /// Returns the recorded [`METRICS`].
+    const fn percentages(&self) -> [f64; 3] {
+        [
+            self.failed_percent,
+            self.extra_percent,
+            self.duplicate_percent,
+        ]
+    }
+}
+
+/// The mean and the spread of one metric in the simulated runs.
 struct Expectation {
     mean: f64,
     standard_deviation: f64,
@@ -68,6 +84,7 @@ fn simulate_run(scenario: &Scenario, replication: u32) -> [f64; 3] {
             .compute(scenario, &result)
             .unwrap_or(0.0)
     };
+
     // A hung server receives requests, but one that has exited does not.
     let changes = RunParams::new(scenario, 0).fault_schedule.servers;
     let exit = ServerChange::Crash(CrashMode::Exit);
@@ -76,6 +93,7 @@ fn simulate_run(scenario: &Scenario, replication: u32) -> [f64; 3] {
     } else {
         0.0
     };
+
     let requests = result.measured.arrived as f64;
     [
         result.measured.error_rate(),
@@ -85,6 +103,29 @@ fn simulate_run(scenario: &Scenario, replication: u32) -> [f64; 3] {
     .map(|fraction| 100.0 * fraction)
 }
 
+/// Simulates a recording, and returns what to expect of each of the [`METRICS`].
+fn simulate_recording(file: &Table, recording: &Recording) -> [Expectation; 3] {
+    let scenario = build_scenario(file, &recording.cell, &recording.test);
+    let runs: Vec<_> = (0..RUNS)
+        .map(|replication| simulate_run(&scenario, replication))
+        .collect();
+    std::array::from_fn(|metric| {
+        Expectation::from_runs(&runs.iter().map(|run| run[metric]).collect::<Vec<_>>())
+    })
+}
+
+/// Repeats a recording on the real proxy, and returns its [`METRICS`].
+fn repeat_on_proxy(proxy: &RealProxy, file: &Table, recording: &Recording) -> Vec<f64> {
+    let test = &file["tests"][&recording.test];
+    let fleet = parse_scenario(file["scenario"].as_str().expect("a text"), &[test]);
+    let cell = Cell {
+        file,
+        settings: &file["cells"][&recording.cell],
+        label: &recording.label(),
+    };
+    (proxy.measure)(cell, &fleet, &[], &METRICS)
+}
+
 /// Compares a recording with the simulation, or with a new run of the real proxy. Returns the
 /// problem if there is one.
 fn check_recording(
@@ -92,39 +133,22 @@ fn check_recording(
     file: &Table,
     recording: &Recording,
 ) -> Option<String> {
-    let label = format!("{},{}", recording.cell, recording.test);
-    let repeated = proxy.map(|proxy| {
-        let test = &file["tests"][&recording.test];
-        let fleet = parse_scenario(file["scenario"].as_str().expect("a text"), &[test]);
-        let cell = Cell {
-            file,
-            settings: &file["cells"][&recording.cell],
-            label: &label,
-        };
-        (proxy.measure)(cell, &fleet, &[], &METRICS)
-    });
-    let scenario = build_scenario(file, &recording.cell, &recording.test);
-    let runs: Vec<_> = (0..RUNS)
-        .map(|replication| simulate_run(&scenario, replication))
-        .collect();
-    let simulated = [0, 1, 2].map(|metric| {
-        Expectation::from_runs(&runs.iter().map(|run| run[metric]).collect::<Vec<_>>())
-    });
-    let recorded = [
-        recording.failed_percent,
-        recording.extra_percent,
-        recording.duplicate_percent,
-    ];
-    let measured = repeated.unwrap_or_else(|| {
-        let means = simulated.each_ref().map(|simulated| simulated.mean);
-        let tolerances = simulated.each_ref().map(Expectation::tolerance);
+    let label = recording.label();
+    let recorded = recording.percentages();
+    let on_proxy = proxy.map(|proxy| repeat_on_proxy(proxy, file, recording));
+    let expectations = simulate_recording(file, recording);
+    let tolerances = expectations.each_ref().map(Expectation::tolerance);
+
+    // A new run of the proxy takes the place of the simulated means, but has the same tolerances.
+    let repeated = on_proxy.unwrap_or_else(|| {
+        let means = expectations.each_ref().map(|expectation| expectation.mean);
         println!("{label}: {means:.2?} ± {tolerances:.2?} simulated, {recorded:.2?} recorded");
         means.to_vec()
     });
-    let agrees =
-        (0..METRICS.len()).all(|i| (measured[i] - recorded[i]).abs() <= simulated[i].tolerance());
+
+    let agrees = (0..METRICS.len()).all(|i| (repeated[i] - recorded[i]).abs() <= tolerances[i]);
     let is_marked = proxy.is_none() && !recording.otherwise.is_empty();
-    let case = format!("{label}: {METRICS:?} are {measured:.2?}, really {recorded:?}");
+    let case = format!("{label}: {METRICS:?} are {repeated:.2?}, really {recorded:?}");
     find_wrong_mark(&case, agrees, is_marked)
 }
 
@@ -137,6 +161,7 @@ pub fn check_experiment(proxy: Option<&RealProxy>, experiment: &str) {
         .filter(|recording| recording.otherwise.is_empty());
     let claim = format!("{} of {} runs", agreeing.count(), recordings.len());
     assert_quoted(&claim, &[RECORD, SUMMARY]);
+
     recordings.retain(|Recording { cell, test, .. }| {
         let name = format!("{cell} {test}");
         match proxy {
@@ -147,6 +172,7 @@ pub fn check_experiment(proxy: Option<&RealProxy>, experiment: &str) {
     if proxy.is_none() && is_sampled() {
         recordings = recordings.into_iter().step_by(5).collect();
     }
+
     // A real run takes seconds, so any idle thread must be able to take the next one.
     let problems: Vec<String> = recordings
         .par_iter()
