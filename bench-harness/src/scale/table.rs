@@ -145,6 +145,7 @@ mod tests {
                 ..trial(30, 1, &[])
             },
         ];
+
         let mut text = Vec::new();
         write(&rows(&trials), &mut text).unwrap();
         let text = String::from_utf8(text).unwrap();

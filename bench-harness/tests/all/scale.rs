@@ -54,6 +54,7 @@ fn notebook_columns() -> Vec<(String, String)> {
         .map(|line| line.as_str().unwrap().trim_end())
         .skip_while(|line| *line != "COLUMNS = {")
         .skip(1);
+
     let column = |line: &str| {
         let (name, kind) = line
             .split_once(": pl.")
@@ -64,6 +65,35 @@ fn notebook_columns() -> Vec<(String, String)> {
         )
     };
     lines.take_while(|line| *line != "}").map(column).collect()
+}
+
+/// Asserts that a row of [`TINY_GRID`] has a valid cell in the column `name`, which has the Polars type `kind`.
+fn check_cell(row: &Row, name: &str, kind: &str) {
+    let value = row
+        .get(name)
+        .unwrap_or_else(|| panic!("scale.csv has no column {name}"));
+    let is_valid = match kind {
+        _ if name == "peak_memory_mb" && !cfg!(target_os = "linux") => value.is_empty(),
+        _ if name.starts_with("speedup") => value.is_empty(),
+        // It depends on the kernel and on the load.
+        _ if name == "cpu_share" => {
+            value.is_empty()
+                || value
+                    .parse()
+                    .is_ok_and(|share| (0.0..=1.0).contains(&share))
+        }
+        _ if name.ends_with("_ns_per_request") && row["policy"] != "two_choices" => {
+            value.is_empty()
+        }
+        "Int64" => value.parse::<i64>().is_ok_and(|number| number > 0),
+        "Float64" => value.parse::<f64>().is_ok_and(|number| number > 0.0),
+        "String" => true,
+        _ => panic!("this test does not know the type {kind}"),
+    };
+    assert!(
+        is_valid,
+        "{name} is `{value}`, but the notebook expects a positive {kind}"
+    );
 }
 
 #[test]
@@ -80,11 +110,13 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
         "{stderr}"
     );
     assert!(stderr.contains(" runs, about "), "no time left: {stderr}");
+
     for text in ["two_choices", "by_servers.svg", "Skipped 4 cells"] {
         assert!(stdout.contains(text), "{stdout}");
     }
     let figure = fs::read_to_string(out.path().join("by_servers.svg")).unwrap();
     assert!(figure.contains(">two_choices<"), "{figure}");
+
     let rows = read_rows(out.path());
     assert_eq!(rows.len(), 4);
     let columns = notebook_columns();
@@ -92,31 +124,7 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
     for row in &rows {
         assert_eq!((&*row["status"], &*row["repeats"]), ("ok", "2"));
         for (name, kind) in &columns {
-            let value = row
-                .get(name)
-                .unwrap_or_else(|| panic!("scale.csv has no column {name}"));
-            let is_valid = match kind.as_str() {
-                _ if name == "peak_memory_mb" && !cfg!(target_os = "linux") => value.is_empty(),
-                _ if name.starts_with("speedup") => value.is_empty(),
-                // It depends on the kernel and on the load.
-                _ if name == "cpu_share" => {
-                    value.is_empty()
-                        || value
-                            .parse()
-                            .is_ok_and(|share| (0.0..=1.0).contains(&share))
-                }
-                _ if name.ends_with("_ns_per_request") && row["policy"] != "two_choices" => {
-                    value.is_empty()
-                }
-                "Int64" => value.parse::<i64>().is_ok_and(|number| number > 0),
-                "Float64" => value.parse::<f64>().is_ok_and(|number| number > 0.0),
-                "String" => true,
-                _ => panic!("this test does not know the type {kind}"),
-            };
-            assert!(
-                is_valid,
-                "{name} is `{value}`, but the notebook expects a positive {kind}"
-            );
+            check_cell(row, name, kind);
         }
     }
 
@@ -125,6 +133,7 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
         recorded[0].keys().eq(rows[0].keys()),
         "record data/scalability again"
     );
+
     let documentation = read("data/scalability/README.md");
     let (_, section) = documentation.split_once("## `scale.csv`").unwrap();
     for name in rows[0].keys() {

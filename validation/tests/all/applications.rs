@@ -102,6 +102,7 @@ fn forecast_fleet<'f>(file: &'f Table, name: &'f str, rows: &[Measurement]) -> F
         latencies: Vec::new(),
         failures: Vec::new(),
     };
+
     for (phase, relative_tolerance) in LATENCY_PHASES {
         let Some(real) = find(phase) else {
             continue;
@@ -115,6 +116,7 @@ fn forecast_fleet<'f>(file: &'f Table, name: &'f str, rows: &[Measurement]) -> F
             });
         }
     }
+
     for real in FAILURE_PHASES.into_iter().filter_map(find) {
         fleet.failures.push(Forecast {
             measured: real.failed,

@@ -5,55 +5,151 @@ use std::ops::RangeInclusive;
 
 use lbsim_report::format::number::count;
 use lbsim_validation::accuracy_page::{check_table, simulates_all_runs};
-use sim_core::{MetricId, Simulation};
+use lbsim_validation::cell_files::read_rows;
+use serde::Deserialize;
+use sim_core::{MetricId, RunMetrics, Simulation};
 
-/// Returns the mean of a recorded metric.
-fn real(members: u32, setting: &str, metric: &str) -> f64 {
-    let file = include_str!("../../experiments/serf/measured.csv").as_bytes();
-    let rows = csv::Reader::from_reader(file).into_deserialize();
-    let values: Vec<f64> = rows
-        .map(|row| row.expect("a valid row"))
-        .filter(|row: &(u32, String, String, String, String, f64)| {
-            (row.0, &*row.3, &*row.4) == (members, setting, metric)
-        })
-        .map(|row| row.5)
-        .collect();
-    values.iter().sum::<f64>() / values.len() as f64
-}
+/// The numbers of members of the recorded clusters.
+const SIZES: [u32; 4] = [8, 16, 32, 64];
 
-/// Returns each of `metrics` in each of `runs` runs of `seconds`. `settings` are further keys.
-fn simulate<const N: usize>(
+/// A row of `serf/measured.csv`.
+#[derive(Deserialize)]
+struct Measurement {
     members: u32,
-    (runs, seconds): (u32, u32),
-    settings: &str,
-    metrics: [MetricId; N],
-) -> Vec<[f64; N]> {
-    let scenario = format!(
-        "duration = '{seconds}s'\nwarmup = '10s'\npolicy = 'round_robin'\nheartbeat = 'off'
-         balancers.count = {members}\nnetwork.latency.constant.mean = '2ms'
-         engine.sample_interval = '1s'\nworkload.arrivals.poisson.rate = '2/s'
-         servers = [{{ count = 1, concurrency = 64, service_time.constant.mean = '1ms' }}]
-         membership.seeds = '0..1'\n{settings}"
-    );
-    let run = |replication| {
-        let run = Simulation::builder(&scenario)
-            .replication(replication)
-            .run();
-        let values = run.expect("a valid scenario").metrics();
-        metrics.map(|metric| values.value(metric).expect("a known metric"))
-    };
-    (0..runs).map(run).collect()
+    /// The length of a pause or the packet loss, if the run had one.
+    setting: String,
+    metric: String,
+    value: f64,
 }
 
-fn mean<const N: usize>(runs: &[[f64; N]], index: usize) -> f64 {
-    runs.iter().map(|run| run[index]).sum::<f64>() / runs.len() as f64
+/// One size of a cluster, with its recorded measurements.
+struct Cluster<'a> {
+    members: u32,
+    measurements: &'a [Measurement],
+}
+
+impl Cluster<'_> {
+    /// Simulates `runs` runs of `duration_s`. `settings` are further keys of the scenario.
+    fn simulate(&self, settings: &str, runs: u32, duration_s: u32) -> Vec<RunMetrics> {
+        let members = self.members;
+        let scenario = format!(
+            "duration = '{duration_s}s'\nwarmup = '10s'\npolicy = 'round_robin'\nheartbeat = 'off'
+             balancers.count = {members}\nnetwork.latency.constant.mean = '2ms'
+             engine.sample_interval = '1s'\nworkload.arrivals.poisson.rate = '2/s'
+             servers = [{{ count = 1, concurrency = 64, service_time.constant.mean = '1ms' }}]
+             membership.seeds = '0..1'\n{settings}"
+        );
+
+        let mut metrics = Vec::new();
+        for replication in 0..runs {
+            let run = Simulation::builder(&scenario)
+                .replication(replication)
+                .run();
+            metrics.push(run.expect("a valid scenario").metrics());
+        }
+        metrics
+    }
+
+    /// Asserts that the ratio of `simulated` to the mean of a recorded metric is within `ratios`. Returns
+    /// both values as a cell of the table.
+    fn compare(
+        &self,
+        setting: &str,
+        metric: &str,
+        simulated: f64,
+        ratios: RangeInclusive<f64>,
+    ) -> String {
+        let members = self.members;
+        let rows = self.measurements.iter();
+        let rows = rows
+            .filter(|row| row.members == members && row.setting == setting && row.metric == metric);
+        let real = mean(rows.map(|row| row.value));
+
+        let cell = format!("{} ({})", count(real.round()), count(simulated.round()));
+        let agrees = (ratios.start() * real..=ratios.end() * real).contains(&simulated);
+        assert!(agrees, "{members} members, {metric} {setting}: {cell}");
+        cell
+    }
+
+    /// Compares the times until the first member suspects a killed member, and until all know of its death.
+    fn compare_kill(&self) -> [String; 2] {
+        let runs = self.simulate(&fault("balancer_crash"), 30, 30);
+        let suspicion_ms = mean(values(&runs, MetricId::FirstSuspicionMsMax));
+        let known_ms = mean(values(&runs, MetricId::MembersKnownMsMax));
+        [
+            self.compare("", "first_suspicion_ms", suspicion_ms, 0.85..=1.15),
+            self.compare("", "death_known_ms", known_ms, 0.93..=1.07),
+        ]
+    }
+
+    /// Compares the time until all members know a new member.
+    fn compare_join(&self) -> String {
+        let runs = self.simulate(&fault("balancer_join"), 30, 14);
+        let known_ms = mean(values(&runs, MetricId::MembersKnownMsMax));
+        self.compare("", "join_known_ms", known_ms, 0.7..=1.0)
+    }
+
+    /// Compares the packets and the bytes per second while nothing happens.
+    fn compare_idle_traffic(&self) -> [String; 2] {
+        let runs = self.simulate("", 2, 70);
+        let packets_per_s = mean(values(&runs, MetricId::MemberMessagesPerS));
+        let bytes_per_s = mean(values(&runs, MetricId::MemberBytesPerS));
+        [
+            self.compare("", "packets_per_s", packets_per_s, 0.92..=1.08),
+            // A known difference, which the documentation states: Serf's messages are larger.
+            self.compare("", "bytes_per_s", bytes_per_s, 1.0 / 2.8..=1.0 / 1.9),
+        ]
+    }
+
+    /// Asserts that a member that pauses for `pause_s` is declared dead exactly if it is in Serf.
+    fn check_pause(&self, pause_s: u32) {
+        let pause = fault(&format!("for = '{pause_s}s', pause"));
+        let runs = self.simulate(&pause, 5, 13 + pause_s);
+        let deaths = values(&runs, MetricId::FalseDeathsTotal);
+        let dead_share = mean(deaths.map(|deaths| deaths.min(1.0)));
+        self.compare(
+            &format!("{pause_s}s"),
+            "declared_dead",
+            dead_share,
+            1.0..=1.0,
+        );
+    }
+
+    /// Compares the false suspicions per minute at a packet loss of 25%.
+    fn compare_packet_loss(&self) -> String {
+        // Packet loss was not recorded for the largest cluster.
+        if self.members == 64 {
+            return "not run".to_owned();
+        }
+
+        let runs = self.simulate("membership.loss = 0.25", 10, 60);
+        let suspicions = mean(values(&runs, MetricId::FalseSuspicionsTotal));
+        self.compare("25%", "false_suspicions_per_min", suspicions, 0.9..=1.6)
+    }
+}
+
+/// Returns the key of a fault of one member at the end of the warm-up. `keys` end with the kind of fault.
+fn fault(keys: &str) -> String {
+    format!("faults = [{{ at = '10s', {keys}.balancers = '3..4' }}]")
+}
+
+fn values(runs: &[RunMetrics], metric: MetricId) -> impl Iterator<Item = f64> {
+    runs.iter()
+        .map(move |run| run.value(metric).expect("a known metric"))
+}
+
+fn mean(values: impl Iterator<Item = f64>) -> f64 {
+    let values: Vec<f64> = values.collect();
+    values.iter().sum::<f64>() / values.len() as f64
 }
 
 #[test]
 fn membership_matches_real_serf() {
-    use MetricId::{
-        FalseDeathsTotal, FalseSuspicionsTotal, FirstSuspicionMsMax, MemberBytesPerS,
-        MemberMessagesPerS, MembersKnownMsMax,
+    let measurements: Vec<Measurement> = read_rows("serf/measured.csv");
+    let sizes = if simulates_all_runs() {
+        &SIZES[..]
+    } else {
+        &SIZES[..1]
     };
 
     let mut lines = vec![
@@ -62,83 +158,20 @@ fn membership_matches_real_serf() {
             .to_owned(),
         "|--:|--:|--:|--:|--:|--:|--:|".to_owned(),
     ];
-    for members in [8, 16, 32, 64]
-        .into_iter()
-        .take(if simulates_all_runs() { 4 } else { 1 })
-    {
-        // Returns the cell of the table.
-        let compare = |setting: &str, metric: &str, simulated: f64, ratios: RangeInclusive<f64>| {
-            let real = real(members, setting, metric);
-            let cell = format!("{} ({})", count(real.round()), count(simulated.round()));
-            let agrees = (ratios.start() * real..=ratios.end() * real).contains(&simulated);
-            assert!(agrees, "{members} members, {metric} {setting}: {cell}");
-            cell
+    for &members in sizes {
+        let cluster = Cluster {
+            members,
+            measurements: &measurements,
         };
         let mut cells = Vec::new();
-        let fault = |keys: &str| format!("faults = [{{ at = '10s', {keys}.balancers = '3..4' }}]");
-
-        let kills = simulate(
-            members,
-            (30, 30),
-            &fault("balancer_crash"),
-            [FirstSuspicionMsMax, MembersKnownMsMax],
-        );
-        cells.push(compare(
-            "",
-            "first_suspicion_ms",
-            mean(&kills, 0),
-            0.85..=1.15,
-        ));
-        cells.push(compare("", "death_known_ms", mean(&kills, 1), 0.93..=1.07));
-
-        let joins = simulate(
-            members,
-            (30, 14),
-            &fault("balancer_join"),
-            [MembersKnownMsMax],
-        );
-        cells.push(compare("", "join_known_ms", mean(&joins, 0), 0.7..=1.0));
-
-        let idle = simulate(members, (2, 70), "", [MemberMessagesPerS, MemberBytesPerS]);
-        cells.push(compare("", "packets_per_s", mean(&idle, 0), 0.92..=1.08));
-        // A known difference, which the documentation states: Serf's messages are larger.
-        cells.push(compare(
-            "",
-            "bytes_per_s",
-            mean(&idle, 1),
-            1.0 / 2.8..=1.0 / 1.9,
-        ));
-
-        for seconds in [3, 12] {
-            let pause = fault(&format!("for = '{seconds}s', pause"));
-            let runs = simulate(members, (5, 13 + seconds), &pause, [FalseDeathsTotal]);
-            let died: Vec<_> = runs.iter().map(|[deaths]| [deaths.min(1.0)]).collect();
-            compare(
-                &format!("{seconds}s"),
-                "declared_dead",
-                mean(&died, 0),
-                1.0..=1.0,
-            );
-        }
-
-        // Packet loss was not recorded for the largest cluster.
-        if members < 64 {
-            let lossy = simulate(
-                members,
-                (10, 60),
-                "membership.loss = 0.25",
-                [FalseSuspicionsTotal],
-            );
-            cells.push(compare(
-                "25%",
-                "false_suspicions_per_min",
-                mean(&lossy, 0),
-                0.9..=1.6,
-            ));
-        } else {
-            cells.push("not run".to_owned());
-        }
+        cells.extend(cluster.compare_kill());
+        cells.push(cluster.compare_join());
+        cells.extend(cluster.compare_idle_traffic());
+        cells.push(cluster.compare_packet_loss());
         lines.push(format!("| {members} | {} |", cells.join(" | ")));
+
+        cluster.check_pause(3);
+        cluster.check_pause(12);
     }
     check_table("serf", &lines);
 }

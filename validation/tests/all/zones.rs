@@ -1,7 +1,6 @@
 //! Compares the shares of requests under zones, priorities and slow start with those of real Envoy.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use lbsim_validation::accuracy_page::{SUMMARY, assert_quoted, check_table, simulates_all_runs};
 use lbsim_validation::cell_files::{find_wrong_mark, read_cells, read_rows};
@@ -34,7 +33,7 @@ struct Cells {
 #[serde(deny_unknown_fields)]
 struct Cell {
     rule: String,
-    groups: Vec<(String, usize, usize, u32)>,
+    groups: Vec<Group>,
     nodes: Option<toml::Value>,
     nodes_down: Option<String>,
     shares: Option<toml::Value>,
@@ -47,9 +46,22 @@ struct Cell {
     differs: bool,
 }
 
+/// Servers that differ only in whether they fail. The file has these fields as a list.
+#[derive(Deserialize)]
+struct Group {
+    /// The zone of the servers, or their priority under the rule `priority`.
+    place: String,
+    healthy: usize,
+    failed: usize,
+    weight: u32,
+}
+
+/// The table of the file that a cell is in.
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
+    /// The servers respond at once.
     Steady,
+    /// The servers of zone a take ten times as long as the others.
     Timed,
     /// A slow start of this many seconds.
     Ramp(usize),
@@ -65,8 +77,17 @@ struct Measurement {
     requests: f64,
 }
 
-/// The requests by period, by zone or priority, and by whether their server had failed.
-type Counts = BTreeMap<(usize, String, bool), f64>;
+/// The requests that are counted together.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Bucket {
+    /// The quarter of the slow start, or 0 in a cell without one.
+    period: usize,
+    /// The zone or the priority of the servers.
+    place: String,
+    has_failed: bool,
+}
+
+type Counts = BTreeMap<Bucket, f64>;
 
 /// Returns the scenario of a cell, and the second from which its requests count.
 fn build_scenario(cell: &Cell, kind: Kind) -> (Scenario, usize) {
@@ -76,6 +97,36 @@ fn build_scenario(cell: &Cell, kind: Kind) -> (Scenario, usize) {
         // The slow start of the run's first seconds must be over.
         Kind::Ramp(window_s) => (SETTLED_S + window_s, window_s * 5 / 4, 500),
     };
+
+    let mut lines = vec![
+        format!(
+            "duration = '{}s'\nwarmup = '{SETTLED_S}s'",
+            start_s + length_s
+        ),
+        format!("workload.arrivals.poisson.rate = '{per_s}/s'"),
+        format_load_balancers(cell),
+    ];
+    lines.extend(format_routing(cell));
+    if let Kind::Ramp(window_s) = kind {
+        lines.push(format!("slow_start.window = '{window_s}s'"));
+    }
+    lines.extend(format_policy(cell));
+    for (index, group) in cell.groups.iter().enumerate() {
+        lines.extend(format_servers(cell, kind, group, index));
+    }
+
+    // The slow start begins when the outage ends.
+    let outage = match kind {
+        Kind::Ramp(_) => format!("at = '1s'\nfor = '{}s'", start_s - 1),
+        Kind::Steady | Kind::Timed => "at = '1s'".to_owned(),
+    };
+    lines.extend(format_faults(cell, &outage));
+
+    (parse_scenario(&lines.join("\n"), &[]), start_s)
+}
+
+/// Formats the load balancers of a cell. Only those in zone a get requests.
+fn format_load_balancers(cell: &Cell) -> String {
     let nodes = cell
         .nodes
         .clone()
@@ -84,57 +135,74 @@ fn build_scenario(cell: &Cell, kind: Kind) -> (Scenario, usize) {
     let traffic: toml::Table = zones
         .map(|zone| (zone.clone(), i64::from(zone == "a").into()))
         .collect();
-    let mut lines = vec![
-        format!(
-            "duration = '{}s'\nwarmup = '{SETTLED_S}s'",
-            start_s + length_s
-        ),
-        format!("workload.arrivals.poisson.rate = '{per_s}/s'"),
-        format!(
-            "balancers = {{ count = {nodes}, traffic = {} }}",
-            toml::Value::from(traffic)
-        ),
-    ];
-    lines.extend(match (&*cell.rule, &cell.shares) {
-        (_, Some(shares)) => Some(format!("zones.shares.a = {shares}")),
-        ("priority", _) => None,
-        (rule, _) => Some(format!("zones = '{rule}'")),
-    });
-    lines.extend(
-        cell.factor
-            .map(|factor| format!("priorities.overprovisioning = {factor}")),
-    );
-    let mut outage = "at = '1s'".to_owned();
-    if let Kind::Ramp(window_s) = kind {
-        lines.push(format!("slow_start.window = '{window_s}s'"));
-        let _ = write!(outage, "\nfor = '{}s'", start_s - 1);
+    format!(
+        "balancers = {{ count = {nodes}, traffic = {} }}",
+        toml::Value::from(traffic)
+    )
+}
+
+/// Formats the top-level keys that divide the requests among zones and priorities.
+fn format_routing(cell: &Cell) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(shares) = &cell.shares {
+        lines.push(format!("zones.shares.a = {shares}"));
+    } else if cell.rule != "priority" {
+        lines.push(format!("zones = '{}'", cell.rule));
     }
+    if let Some(factor) = cell.factor {
+        lines.push(format!("priorities.overprovisioning = {factor}"));
+    }
+    lines
+}
+
+/// Formats the table of the policy, which has Envoy's settings.
+fn format_policy(cell: &Cell) -> Vec<String> {
     let policy = cell.policy.as_deref().unwrap_or("round_robin");
-    lines.push(format!("[policy.envoy_{policy}]\nplain = true"));
-    lines.push("health_checks = { interval = '250ms', fall = 1, rise = 1 }".to_owned());
-    lines.extend(cell.panic.map(|panic| format!("panic_threshold = {panic}")));
-    lines.extend(
-        cell.unmerged
-            .then(|| "discovery.merge_window = 'off'".to_owned()),
-    );
-    for (index, (place, healthy, failed, weight)) in cell.groups.iter().enumerate() {
-        let service_ms = match (kind, &**place) {
-            (Kind::Timed, "a") => 100.0,
-            (Kind::Timed, _) => 10.0,
-            _ => 0.1,
-        };
-        for (state, count) in [("healthy", healthy), ("failed", failed)] {
-            let location = match &*cell.rule {
-                _ if *count == 0 => continue,
-                "priority" => format!("count.a = {count}\npriority = {place}"),
-                _ => format!("count.{place} = {count}"),
-            };
-            lines.push(format!(
-                "[[servers]]\nname = '{state}{index}'\n{location}\nweight = {weight}\n\
-                 concurrency = 100\nservice_time.constant.mean = '{service_ms}ms'"
-            ));
+    let mut lines = vec![
+        format!("[policy.envoy_{policy}]\nplain = true"),
+        "health_checks = { interval = '250ms', fall = 1, rise = 1 }".to_owned(),
+    ];
+    if let Some(panic) = cell.panic {
+        lines.push(format!("panic_threshold = {panic}"));
+    }
+    if cell.unmerged {
+        lines.push("discovery.merge_window = 'off'".to_owned());
+    }
+    lines
+}
+
+/// Formats one table for the healthy servers of the group at `index`, and one for its failed servers.
+fn format_servers(cell: &Cell, kind: Kind, group: &Group, index: usize) -> Vec<String> {
+    let Group { place, weight, .. } = group;
+    let service_ms = match (kind, place.as_str()) {
+        (Kind::Timed, "a") => 100.0,
+        (Kind::Timed, _) => 10.0,
+        _ => 0.1,
+    };
+
+    let mut lines = Vec::new();
+    for (state, count) in [("healthy", group.healthy), ("failed", group.failed)] {
+        if count == 0 {
+            continue;
         }
-        if *failed > 0 {
+        let location = if cell.rule == "priority" {
+            format!("count.a = {count}\npriority = {place}")
+        } else {
+            format!("count.{place} = {count}")
+        };
+        lines.push(format!(
+            "[[servers]]\nname = '{state}{index}'\n{location}\nweight = {weight}\n\
+             concurrency = 100\nservice_time.constant.mean = '{service_ms}ms'"
+        ));
+    }
+    lines
+}
+
+/// Formats the crashes of servers and load balancers. `outage` has the keys for their times.
+fn format_faults(cell: &Cell, outage: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (index, group) in cell.groups.iter().enumerate() {
+        if group.failed > 0 {
             lines.push(format!(
                 "[[faults]]\n{outage}\ncrash.servers = 'failed{index}'"
             ));
@@ -145,9 +213,10 @@ fn build_scenario(cell: &Cell, kind: Kind) -> (Scenario, usize) {
             "[[faults]]\n{outage}\nbalancer_crash.balancers = '{zone}'"
         ));
     }
-    (parse_scenario(&lines.join("\n"), &[]), start_s)
+    lines
 }
 
+/// Simulates a cell, and counts the requests that its servers get.
 fn simulate_counts(cell: &Cell, kind: Kind) -> Counts {
     let (scenario, start_s) = build_scenario(cell, kind);
     let options = Options {
@@ -155,6 +224,7 @@ fn simulate_counts(cell: &Cell, kind: Kind) -> Counts {
         ..Options::default()
     };
     let run = simulate(&scenario, 0, options, &|_| {}).expect("no trace");
+
     let mut counts = Counts::new();
     let frames = &run.frames[start_s..(scenario.duration_ns / SECOND) as usize];
     for (second, frame) in frames.iter().enumerate() {
@@ -162,20 +232,43 @@ fn simulate_counts(cell: &Cell, kind: Kind) -> Counts {
             Kind::Ramp(window_s) => second * 4 / window_s,
             _ => 0,
         };
-        let groups = cell.groups.iter().flat_map(|(place, healthy, failed, _)| {
-            (0..healthy + failed).map(move |index| (period, place.clone(), index >= *healthy))
-        });
-        for (key, server) in groups.zip(&frame.servers) {
-            *counts.entry(key).or_default() += f64::from(server.picks);
+
+        let mut servers = frame.servers.iter();
+        for group in &cell.groups {
+            for index in 0..group.healthy + group.failed {
+                let bucket = Bucket {
+                    period,
+                    place: group.place.clone(),
+                    has_failed: index >= group.healthy,
+                };
+                let server = servers.next().expect("a frame has all servers");
+                *counts.entry(bucket).or_default() += f64::from(server.picks);
+            }
         }
+    }
+    counts
+}
+
+/// Returns the recorded counts of the cell `name`.
+fn recorded_counts(measurements: &[Measurement], name: &str) -> Counts {
+    let mut counts = Counts::new();
+    for row in measurements.iter().filter(|row| row.cell == name) {
+        let bucket = Bucket {
+            period: row.period,
+            place: row.group.clone(),
+            has_failed: row.has_failed,
+        };
+        counts.insert(bucket, row.requests);
     }
     counts
 }
 
 /// Returns the largest difference of two shares in any period, in percentage points.
 fn largest_gap(real: &Counts, simulated: &Counts) -> f64 {
-    let percent = |counts: &Counts, key: &(usize, String, bool)| {
-        let in_period = counts.iter().filter(|(other, _)| other.0 == key.0);
+    let percent = |counts: &Counts, key: &Bucket| {
+        let in_period = counts
+            .iter()
+            .filter(|(other, _)| other.period == key.period);
         100.0 * counts.get(key).unwrap_or(&0.0) / in_period.map(|(_, count)| count).sum::<f64>()
     };
     let gaps = simulated
@@ -190,37 +283,45 @@ fn shares_of_zones_and_priorities_match_real_envoy() {
         .try_into()
         .expect("valid cells");
     let measurements: Vec<Measurement> = read_rows("zones/measured.csv");
-    let kinds = [
+
+    let mut cells = Vec::new();
+    for (table, kind) in [
         (&file.steady, Kind::Steady),
         (&file.timed, Kind::Timed),
         (&file.ramps, Kind::Ramp(file.window_s)),
-    ];
-    let cells = kinds
-        .iter()
-        .flat_map(|(cells, kind)| cells.iter().map(|cell| (cell, *kind)));
+    ] {
+        cells.extend(table.iter().map(|(name, cell)| (name, cell, kind)));
+    }
     let step = if simulates_all_runs() { 1 } else { SAMPLE_STEP };
-    let cells: Vec<_> = cells.step_by(step).collect();
-    let compare = |&((name, cell), kind): &((&String, &Cell), Kind)| {
-        let rows = measurements.iter().filter(|row| row.cell == *name);
-        let real = rows.map(|row| {
-            (
-                (row.period, row.group.clone(), row.has_failed),
-                row.requests,
+    let cells: Vec<_> = cells.into_iter().step_by(step).collect();
+
+    let gaps: Vec<f64> = cells
+        .par_iter()
+        .map(|&(name, cell, kind)| {
+            largest_gap(
+                &recorded_counts(&measurements, name),
+                &simulate_counts(cell, kind),
             )
-        });
-        let gap = largest_gap(&real.collect(), &simulate_counts(cell, kind));
+        })
+        .collect();
+
+    let mut differing = Vec::new();
+    for (&(name, cell, _), gap) in cells.iter().zip(gaps) {
         let case = format!("{name} is {gap:.1} points off");
         let problem = find_wrong_mark(&case, gap < MAX_GAP_POINTS, cell.differs);
         assert_eq!(problem, None);
-        cell.differs.then(|| format!("| `{name}` | {gap:.1} |"))
-    };
-    let differing: Vec<String> = cells.par_iter().filter_map(compare).collect();
+        if cell.differs {
+            differing.push(format!("| `{name}` | {gap:.1} |"));
+        }
+    }
+
     if simulates_all_runs() {
         let agreeing = cells.len() - differing.len();
         let all = cells.len();
         let claim = format!("{agreeing} of {all} configurations");
         assert_quoted(&claim, &[SUMMARY]);
     }
+
     let header = [
         "| Cell | Largest difference of a share (percentage points) |",
         "|---|--:|",

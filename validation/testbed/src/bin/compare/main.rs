@@ -455,11 +455,13 @@ mod tests {
                 "[{ at = '0s', fail_fast = { servers = '0..1', checks = 'pass' } }]",
             ),
         ];
+
         let programs = build_examples("dev").expect("the proxies build");
         let version = Program::named("haproxy").query_version();
         let [experiment, _] =
             list_experiments(&programs, Some(version.expect("HAProxy is installed")));
         let comparisons = compare(&experiment, &short, Streamed).expect("a run");
+
         for (contender, comparison) in experiment.contenders.iter().zip(&comparisons) {
             let counts = &comparison.measured.counts;
             let title = &contender.title;
@@ -469,6 +471,7 @@ mod tests {
             assert_eq!(succeeded + failed, counts.arrived, "{title}: {counts:?}");
             assert_eq!(counts.arrived, comparison.simulated.measured.arrived);
         }
+
         // Random selection would send a quarter of the requests to the failing server.
         let error_rate = comparisons[0].measured.counts.error_rate();
         assert!(error_rate < 0.15, "{error_rate}");
