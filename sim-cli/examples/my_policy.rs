@@ -40,9 +40,9 @@ impl Policy for Memory {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let previous = self
             .runner_up
-            .filter(|&server| candidates.is_eligible(server, false));
+            .filter(|&server| candidates.is_eligible(server, Gate::Off));
         let drawn =
-            (0..self.config.samples).filter_map(|_| candidates.draw_eligible(false, stream));
+            (0..self.config.samples).filter_map(|_| candidates.draw_eligible(Gate::Off, stream));
         let mut servers: Vec<u32> = drawn.chain(previous).collect();
         let is_avoided = |server: u32| candidates.at_ns() < self.avoided_until_ns[server as usize];
         // The sort is stable, so the server drawn first wins a tie.

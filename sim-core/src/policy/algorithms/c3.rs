@@ -30,7 +30,7 @@ settings! {
         /// With 0, a server that was slow once may never be used again.
         "refresh" => refresh: f64 = 0.1, at_least(0.0).to(1.0);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 

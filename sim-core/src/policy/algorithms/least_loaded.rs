@@ -37,7 +37,7 @@ impl Policy for LeastLoaded {
     }
 
     fn tracks_reports(&self) -> bool {
-        self.config.capacity_gate || self.config.signal != LoadMetric::Own
+        self.config.capacity_gate.is_on() || self.config.signal != LoadMetric::Own
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {

@@ -25,7 +25,7 @@ settings! {
         /// last, which is the most likely to be true. `random`: uniformly, as in the paper.
         "ties" => takes_newest: bool = true, Words(&[("newest", true), ("random", false)]);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 
@@ -101,7 +101,7 @@ impl Policy for Lsq {
     }
 
     fn tracks_reports(&self) -> bool {
-        self.config.capacity_gate
+        self.config.capacity_gate.is_on()
     }
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, _: &AttemptResult) {
@@ -130,7 +130,11 @@ impl Policy for Lsq {
         targets: &mut Vec<ServerId>,
     ) {
         for _ in 0..self.config.probes {
-            targets.extend(candidates.draw_other(false, targets, stream).map(ServerId));
+            targets.extend(
+                candidates
+                    .draw_other(Gate::Off, targets, stream)
+                    .map(ServerId),
+            );
         }
     }
 }

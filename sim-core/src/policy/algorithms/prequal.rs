@@ -52,7 +52,7 @@ settings! {
         /// thus a random choice, rarer, but uses staler responses.
         "delta" => delta: f64 = 1.0, at_least(0.0).to(100.0);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 
@@ -265,7 +265,11 @@ impl Policy for Prequal {
         self.probes_due += self.config.probes;
         while self.probes_due >= 1.0 {
             self.probes_due -= 1.0;
-            targets.extend(candidates.draw_other(false, targets, stream).map(ServerId));
+            targets.extend(
+                candidates
+                    .draw_other(Gate::Off, targets, stream)
+                    .map(ServerId),
+            );
         }
     }
 }

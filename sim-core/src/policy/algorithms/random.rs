@@ -10,7 +10,7 @@ settings! {
     /// Settings of the `random` policy, which Envoy and many other proxies offer.
     pub struct RandomConfig {
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 

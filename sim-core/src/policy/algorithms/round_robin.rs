@@ -13,7 +13,7 @@ settings! {
         /// same server and move in lockstep.
         "random_start" => random_start: bool = true, Flag;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 
@@ -36,7 +36,7 @@ impl Parameters for RoundRobinConfig {
 pub struct RoundRobin {
     /// Position in [`Candidates::servers`] of the next server to try.
     next: u32,
-    capacity_gate: bool,
+    capacity_gate: Gate,
 }
 
 impl Policy for RoundRobin {

@@ -36,7 +36,7 @@ settings! {
         /// How to choose among servers with equal loads: at random, or the first one drawn.
         "ties" => ties: DrawTies = DrawTies::Random, OneOf;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 
     /// The measure of load that `two_choices` compares.
@@ -257,10 +257,10 @@ impl Policy for TwoChoices {
                     & candidates.is_eligible_with_state(b, state_b, gate)
             };
             // With a constant argument, the compiler can specialize each call.
-            let are_eligible = if self.config.capacity_gate {
-                check_pair(true)
+            let are_eligible = if self.config.capacity_gate.is_on() {
+                check_pair(Gate::On)
             } else {
-                check_pair(false)
+                check_pair(Gate::Off)
             };
 
             if are_eligible {

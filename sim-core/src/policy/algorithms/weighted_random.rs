@@ -13,7 +13,7 @@ settings! {
     /// Settings of the `weighted_random` policy, which AWS ALB and many proxies offer.
     pub struct WeightedRandomConfig {
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 
@@ -30,7 +30,7 @@ impl Parameters for WeightedRandomConfig {
 #[derive(Debug)]
 struct WeightedRandom {
     draw: WeightedDraw,
-    capacity_gate: bool,
+    capacity_gate: Gate,
 }
 
 impl Policy for WeightedRandom {

@@ -27,7 +27,7 @@ settings! {
         "overflow" => overflow: Overflow = Overflow::Next,
             Words(&[("next", Overflow::Next), ("jump", Overflow::Jump)]);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct HashPolicy<T> {
     hasher: Hasher,
     bound: Option<LoadBound>,
     tracker: ChangeTracker,
-    capacity_gate: bool,
+    capacity_gate: Gate,
 }
 
 impl<T: HashTable> HashPolicy<T> {
@@ -72,7 +72,7 @@ fn first_eligible(
     table: &impl HashTable,
     hash: u64,
     candidates: &Candidates<'_>,
-    gate: bool,
+    gate: Gate,
 ) -> Option<u32> {
     let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
     let mut sequence = table.sequence(hash);
@@ -125,7 +125,7 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPoli
     }
 
     fn tracks_reports(&self) -> bool {
-        self.capacity_gate
+        self.capacity_gate.is_on()
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {

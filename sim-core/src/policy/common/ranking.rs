@@ -156,7 +156,7 @@ impl Ranking {
     pub(crate) fn choose(
         &mut self,
         candidates: &Candidates<'_>,
-        gate: bool,
+        gate: Gate,
         stream: &mut SimRng,
         mut rank: impl FnMut(u32, &ServerState) -> (f64, u64),
     ) -> Option<ServerId> {

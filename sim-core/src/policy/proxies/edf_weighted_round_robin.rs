@@ -45,7 +45,7 @@ settings! {
         /// the same one.
         "ties" => ties: TurnTies = TurnTies::FirstIn, OneOf;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 
     /// The order of servers with equal deadlines.

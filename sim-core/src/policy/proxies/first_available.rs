@@ -11,7 +11,7 @@ settings! {
     /// Settings of the `first_available` policy, which comes from HAProxy.
     pub struct FirstAvailableConfig {
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 

@@ -35,7 +35,7 @@ settings! {
         /// avoid busy servers more.
         "bias" => bias: f64 = 1.0, at_least(0.0).to(100.0);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 

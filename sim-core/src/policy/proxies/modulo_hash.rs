@@ -64,10 +64,10 @@ impl Policy for ModuloHash {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let positions =
             |server: u32| ((self.weights[server as usize] * POSITIONS_PER_WEIGHT) as u64).max(1);
-        let total = candidates.eligible(false).map(positions).sum();
+        let total = candidates.eligible(Gate::Off).map(positions).sum();
         let position = self.hasher.key(candidates.key()).checked_rem(total)?;
         let mut end = 0;
-        let selected = candidates.eligible(false).find(|&server| {
+        let selected = candidates.eligible(Gate::Off).find(|&server| {
             end += positions(server);
             position < end
         });

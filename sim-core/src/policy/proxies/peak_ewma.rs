@@ -32,7 +32,7 @@ settings! {
         /// that fails fast looks fast.
         "failure_penalty" => failure_penalty_ns: Option<Nanos> = None, or_off(POSITIVE_TIME);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
+        "capacity_gate" => capacity_gate: Gate = Gate::Off, CapacityGate;
     }
 }
 

@@ -39,12 +39,12 @@ struct PickFirst {
 
 impl Policy for PickFirst {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        let is_eligible = |server: &u32| candidates.is_eligible(*server, false);
+        let is_eligible = |server: &u32| candidates.is_eligible(*server, Gate::Off);
         let server = self.connected.filter(is_eligible).or_else(|| {
             if self.shuffle {
-                candidates.draw_eligible(false, stream)
+                candidates.draw_eligible(Gate::Off, stream)
             } else {
-                candidates.eligible(false).next()
+                candidates.eligible(Gate::Off).next()
             }
         });
         // Keep the connection if its server is excluded from this one selection only.
