@@ -58,9 +58,7 @@ impl Policy for OnePlusBeta {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let draws = 1 + u32::from(stream.random_bool(self.beta));
         let drawn = (0..draws).filter_map(|_| candidates.draw_eligible(Gate::Off, stream));
-        drawn
-            .min_by_key(|&server| candidates.load(server))
-            .map(ServerId)
+        drawn.min_by_key(|&server| candidates.load(server))
     }
 }
 

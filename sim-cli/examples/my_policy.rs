@@ -31,7 +31,7 @@ impl Parameters for MemoryConfig {
 struct Memory {
     config: MemoryConfig,
     /// The second-best server of the previous selection.
-    runner_up: Option<u32>,
+    runner_up: Option<ServerId>,
     /// For each server, when its penalty for an error ends.
     avoided_until_ns: Vec<Nanos>,
 }
@@ -43,18 +43,18 @@ impl Policy for Memory {
             .filter(|&server| candidates.is_eligible(server, Gate::Off));
         let drawn =
             (0..self.config.samples).filter_map(|_| candidates.draw_eligible(Gate::Off, stream));
-        let mut servers: Vec<u32> = drawn.chain(previous).collect();
-        let is_avoided = |server: u32| candidates.at_ns() < self.avoided_until_ns[server as usize];
+        let mut servers: Vec<ServerId> = drawn.chain(previous).collect();
+        let is_avoided = |server: ServerId| candidates.at_ns() < self.avoided_until_ns[server];
         // The sort is stable, so the server drawn first wins a tie.
         servers.sort_by_key(|&server| (is_avoided(server), candidates.load(server)));
         let best = *servers.first()?;
         self.runner_up = servers.into_iter().find(|&server| server != best);
-        Some(ServerId(best))
+        Some(best)
     }
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
         if response.status.is_some_and(Status::is_error_response) {
-            self.avoided_until_ns[server.index()] = response.at_ns + self.config.avoid_ns;
+            self.avoided_until_ns[server] = response.at_ns + self.config.avoid_ns;
         }
     }
 }

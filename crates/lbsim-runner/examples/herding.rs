@@ -166,8 +166,8 @@ fn animated(
 /// Counts the messages of a kind between a server and the nodes for which `is_node` holds.
 fn count(frame: &Frame, kind: MessageKind, server: usize, is_node: impl Fn(usize) -> bool) -> f64 {
     let messages = frame.cluster.messages.iter();
-    let matching = messages
-        .filter(|m| m.kind == kind && m.peer as usize == server && is_node(m.node as usize));
+    let matching =
+        messages.filter(|m| m.kind == kind && m.peer as usize == server && is_node(m.node.index()));
     matching.count() as f64
 }
 

@@ -14,7 +14,7 @@ pub struct Request {
     /// When it arrives.
     pub at_ns: Nanos,
     /// The index of the load balancer that receives it.
-    pub node: u32,
+    pub node: NodeId,
     /// What determines its service time at any server.
     pub work: Work,
     /// Its request key.
@@ -30,10 +30,10 @@ pub struct Request {
 /// `trace` has the requests if the scenario replays a trace.
 pub fn generate(scenario: &Scenario, params: &RunParams, trace: &[TraceRecord]) -> Vec<Request> {
     let arrivals = &scenario.workload.arrivals;
-    let traffic =
-        (0..params.context.nodes).map(|node| Traffic::new(params, arrivals, NodeId(node)));
+
     let mut requests = Vec::new();
-    for (node, mut traffic) in (0..).zip(traffic) {
+    for node in params.context.node_ids() {
+        let mut traffic = Traffic::new(params, arrivals, node);
         for (number, record) in (0..).zip(trace) {
             if params.traced_node(number, record) == node {
                 traffic.feed(*record);

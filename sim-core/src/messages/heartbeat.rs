@@ -1,6 +1,7 @@
 //! The message in which a server reports that it is alive, and how busy and how fast it is.
 
 use super::reported_values::{Carrier, ReportedValues};
+use crate::util::ids::ServerId;
 
 /// The state of a server at a quantum boundary, as it is reported to the nodes.
 ///
@@ -9,7 +10,7 @@ use super::reported_values::{Carrier, ReportedValues};
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Heartbeat {
     /// The server that this heartbeat describes.
-    pub(crate) server: u32,
+    pub(crate) server: ServerId,
     /// Higher for newer heartbeats of the same server, even across restarts. It equals `sent_quantum`,
     /// unless a fault falsifies the heartbeat.
     pub(crate) version: u32,

@@ -1,13 +1,14 @@
 //! What nodes tell each other about a server if they gossip only changes of status.
 
 use super::{Heartbeat, Lifecycle};
+use crate::util::ids::ServerId;
 
 /// The status of a server according to one of its monitors. Unlike a [`Heartbeat`], it has no load,
 /// so it rarely changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StatusReport {
     /// The server that the report describes.
-    pub(crate) server: u32,
+    pub(crate) server: ServerId,
     /// The version of the newest heartbeat that the monitor knew, or 0 for a configured server
     /// that has not sent one.
     pub(crate) version: u32,

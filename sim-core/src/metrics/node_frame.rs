@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::util::ids::NodeId;
 use crate::util::time::Nanos;
 
 /// The number of nodes whose views are recorded. More do not fit side by side on a phone.
@@ -75,10 +76,10 @@ pub struct Message {
     pub at_ns: Nanos,
     /// What the message is.
     pub kind: MessageKind,
-    /// The node that sends an attempt or a health check, or receives any other kind of message. It
-    /// is `u32::MAX` for a heartbeat that the registry receives.
-    pub node: u32,
-    /// The other end: a node for [`MessageKind::Gossip`] and [`MessageKind::DownReport`], and a
+    /// The node that sends an attempt or a health check, or receives any other kind of message. Its
+    /// number is `u32::MAX` for a heartbeat that the registry receives.
+    pub node: NodeId,
+    /// The ID of the other end: a node for [`MessageKind::Gossip`] and [`MessageKind::DownReport`], and a
     /// server otherwise.
     pub peer: u32,
     /// The time in transit. It includes retransmissions, and is 0 for a failure.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::util::ids::NodeId;
 use crate::util::time::Nanos;
 use crate::util::ziggurat::unit_interval;
 
@@ -56,7 +57,7 @@ impl TrafficSplit {
 
     /// Returns the reciprocal of the largest share that `node` ever has. For an even split this is
     /// the number of load balancers. It is infinite if `node` gets no requests.
-    pub(crate) fn inverse_peak_share(&self, node: u32) -> f64 {
+    pub(crate) fn inverse_peak_share(&self, node: NodeId) -> f64 {
         let Some(uneven) = &self.uneven else {
             return self.nodes.into();
         };
@@ -65,7 +66,7 @@ impl TrafficSplit {
 
     /// Returns the share of `node` at `at_ns` divided by its largest share, or `None` if it gets no
     /// more requests from then on.
-    pub(crate) fn fraction_of_peak(&self, node: u32, at_ns: Nanos) -> Option<f64> {
+    pub(crate) fn fraction_of_peak(&self, node: NodeId, at_ns: Nanos) -> Option<f64> {
         let Some(uneven) = &self.uneven else {
             return Some(1.0);
         };
@@ -77,22 +78,22 @@ impl TrafficSplit {
 
     /// Returns the load balancer that gets the fleet's request with this `number`. The assignment
     /// is deterministic: round robin if the split is even.
-    pub(crate) fn node_for(&self, number: u64, at_ns: Nanos) -> u32 {
+    pub(crate) fn node_for(&self, number: u64, at_ns: Nanos) -> NodeId {
         let Some(uneven) = &self.uneven else {
-            return (number % u64::from(self.nodes)) as u32;
+            return NodeId((number % u64::from(self.nodes)) as u32);
         };
         let sums = &uneven.sums[usize::from(at_ns >= uneven.shift_ns)];
         // Multiples of the golden ratio form a low-discrepancy sequence.
         let point = unit_interval(number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
         // Rounding may leave the last sum below 1.
-        sums.partition_point(|&sum| sum <= point)
-            .min(sums.len() - 1) as u32
+        let index = sums.partition_point(|&sum| sum <= point);
+        NodeId(index.min(sums.len() - 1) as u32)
     }
 
     /// Returns which of the requests or clients `0..count` are assigned to `node` at time 0.
-    pub(crate) fn assigned_to(&self, node: u32, count: u32) -> Vec<u32> {
+    pub(crate) fn assigned_to(&self, node: NodeId, count: u32) -> Vec<u32> {
         match self.uneven {
-            None => (node..count).step_by(self.nodes as usize).collect(),
+            None => (node.0..count).step_by(self.nodes as usize).collect(),
             Some(_) => (0..count)
                 .filter(|&number| self.node_for(number.into(), 0) == node)
                 .collect(),
@@ -101,11 +102,12 @@ impl TrafficSplit {
 }
 
 impl Uneven {
-    fn share(&self, period: usize, node: u32) -> f64 {
+    fn share(&self, period: usize, node: NodeId) -> f64 {
         let sums = &self.sums[period];
         let before = node
+            .index()
             .checked_sub(1)
-            .map_or(0.0, |before| sums[before as usize]);
-        sums[node as usize] - before
+            .map_or(0.0, |before| sums[before]);
+        sums[node] - before
     }
 }

@@ -40,7 +40,7 @@ struct Protocol {
     /// Whether the node has restarted and has not met another member yet.
     is_new: bool,
     /// The first member that the node met after its restart.
-    first_contact: Option<u32>,
+    first_contact: Option<NodeId>,
 }
 
 impl Protocol {
@@ -106,7 +106,7 @@ impl ClusterView {
     pub(crate) fn new(params: &RunParams, node: NodeId, statuses: &NodeStatuses) -> Self {
         let protocol = params.membership.is_some().then(|| {
             Box::new(Protocol {
-                membership: Membership::new(node.0, params.context.nodes),
+                membership: Membership::new(node, params.context.nodes),
                 stream: params.node_stream(Purpose::Membership, node),
                 out: MembershipOutput::default(),
                 due: u64::MAX,
@@ -121,7 +121,7 @@ impl ClusterView {
             protocol,
             assignment: Assignment::new(params, node).map(Box::new),
         };
-        if statuses.is_up(node.0) {
+        if statuses.is_up(node) {
             cluster.start(params, 0, 0);
         }
         cluster
@@ -174,7 +174,7 @@ impl ClusterView {
     /// Handles a membership message from the node `from`.
     pub(crate) fn handle(
         &mut self,
-        from: u32,
+        from: NodeId,
         message: &MembershipMessage,
         context: &mut PeerContext<'_>,
     ) {
@@ -255,7 +255,7 @@ impl ClusterView {
 
     /// Returns the other nodes that this node considers alive, sorted. Returns `None` if the
     /// scenario has no membership protocol.
-    pub(crate) fn peers(&self) -> Option<&[u32]> {
+    pub(crate) fn peers(&self) -> Option<&[NodeId]> {
         self.protocol
             .as_ref()
             .map(|protocol| protocol.membership.others())
@@ -263,14 +263,14 @@ impl ClusterView {
 
     /// Takes the first member that the node met after a restart. The node pulls the heartbeats that
     /// it missed from this member.
-    pub(crate) fn take_first_contact(&mut self) -> Option<u32> {
+    pub(crate) fn take_first_contact(&mut self) -> Option<NodeId> {
         self.protocol
             .as_mut()
             .and_then(|protocol| protocol.first_contact.take())
     }
 
     /// Returns whether this node considers `node` alive.
-    pub(crate) fn considers_alive(&self, node: u32) -> bool {
+    pub(crate) fn considers_alive(&self, node: NodeId) -> bool {
         self.protocol
             .as_ref()
             .is_none_or(|protocol| protocol.membership.considers_alive(node))

@@ -13,7 +13,7 @@ use crate::config::Fanout;
 use crate::params::RunParams;
 use crate::params::zones::joins_later;
 use crate::policy::hashing::Hasher;
-use crate::util::ids::NodeId;
+use crate::util::ids::{NodeId, ServerId};
 
 /// The size of a request to start or stop sending heartbeats: node ID (4) and kind (4).
 pub(crate) const SUBSCRIPTION_BYTES: u64 = 8;
@@ -25,7 +25,7 @@ struct Rendezvous {
     /// The number of monitors per server.
     count: usize,
     /// The nodes to choose from, sorted.
-    nodes: Vec<u32>,
+    nodes: Vec<NodeId>,
 }
 
 impl Rendezvous {
@@ -34,24 +34,24 @@ impl Rendezvous {
         let Fanout::Monitors(count) = params.heartbeat.fanout else {
             return None;
         };
-        let exists = |&node: &u32| !joins_later(&params.fault_schedule.nodes, node);
+        let exists = |&node: &NodeId| !joins_later(&params.fault_schedule.nodes, node);
         Some(Self {
             hasher: params.context.hasher,
             count: count as usize,
-            nodes: (0..params.context.nodes).filter(exists).collect(),
+            nodes: params.context.node_ids().filter(exists).collect(),
         })
     }
 
     /// Returns whether `node` monitors `server`. Most nodes are ruled out after a few hashes.
-    fn is_monitor(&self, node: u32, server: u32) -> bool {
-        let score = |node: u32| self.hasher.server(server, node.into());
+    fn is_monitor(&self, node: NodeId, server: ServerId) -> bool {
+        let score = |node: NodeId| self.hasher.server(server, node.0.into());
         let to_beat = score(node);
         let mut higher = self.nodes.iter().filter(|&&other| score(other) > to_beat);
         higher.nth(self.count - 1).is_none()
     }
 
     /// Returns the monitors of `server`, sorted.
-    fn monitors(&self, server: u32) -> impl Iterator<Item = u32> {
+    fn monitors(&self, server: ServerId) -> impl Iterator<Item = NodeId> {
         let nodes = self.nodes.iter().copied();
         nodes.filter(move |&node| self.is_monitor(node, server))
     }
@@ -60,23 +60,23 @@ impl Rendezvous {
 /// The servers that one node monitors.
 #[derive(Clone, Debug)]
 pub(crate) struct Assignment {
-    node: u32,
+    node: NodeId,
     choice: Rendezvous,
     /// The IDs of the servers, sorted.
-    pub(crate) servers: Vec<u32>,
+    pub(crate) servers: Vec<ServerId>,
     /// The servers that the node has gained or lost since the last [`Self::subscribe`].
-    changed: Vec<u32>,
+    changed: Vec<ServerId>,
 }
 
 impl Assignment {
     /// Returns the assignment of `node` at time 0, or `None` if the scenario has no monitors.
     pub(crate) fn new(params: &RunParams, node: NodeId) -> Option<Self> {
         let choice = Rendezvous::initial(params)?;
-        let exists = choice.nodes.contains(&node.0);
-        let is_assigned = |&server: &u32| exists && choice.is_monitor(node.0, server);
-        let servers: Vec<u32> = (0..params.context.servers).filter(is_assigned).collect();
+        let exists = choice.nodes.contains(&node);
+        let is_assigned = |&server: &ServerId| exists && choice.is_monitor(node, server);
+        let servers: Vec<ServerId> = params.context.server_ids().filter(is_assigned).collect();
         Some(Self {
-            node: node.0,
+            node,
             choice,
             changed: servers.clone(),
             servers,
@@ -85,7 +85,7 @@ impl Assignment {
 
     /// Repeats the choice among this node and its sorted live `peers`. Returns the number of
     /// subscriptions that start or end.
-    pub(crate) fn follow(&mut self, params: &RunParams, peers: &[u32]) -> u64 {
+    pub(crate) fn follow(&mut self, params: &RunParams, peers: &[NodeId]) -> u64 {
         let mut nodes = peers.to_vec();
         nodes.insert(peers.partition_point(|&peer| peer < self.node), self.node);
         if nodes == self.choice.nodes {
@@ -94,7 +94,7 @@ impl Assignment {
         self.choice.nodes = nodes;
         let before = std::mem::take(&mut self.servers);
         let changed_before = self.changed.len();
-        for server in 0..params.context.servers {
+        for server in params.context.server_ids() {
             let is_assigned = self.choice.is_monitor(self.node, server);
             if is_assigned {
                 self.servers.push(server);
@@ -107,7 +107,7 @@ impl Assignment {
     }
 
     /// Returns the other monitors of `server`, according to this node's member list.
-    pub(crate) fn other_monitors(&self, server: u32) -> impl Iterator<Item = u32> {
+    pub(crate) fn other_monitors(&self, server: ServerId) -> impl Iterator<Item = NodeId> {
         let monitors = self.choice.monitors(server);
         monitors.filter(|&monitor| monitor != self.node)
     }
@@ -155,9 +155,10 @@ mod tests {
 
         /// Gives each of the `live` nodes that member list.
         fn set_members(&mut self, live: std::ops::Range<u32>) {
+            let live = live.map(NodeId);
             for node in live.clone() {
-                let peers: Vec<u32> = live.clone().filter(|&peer| peer != node).collect();
-                let assignment = &mut self.assignments[node as usize];
+                let peers: Vec<NodeId> = live.clone().filter(|&peer| peer != node).collect();
+                let assignment = &mut self.assignments[node];
                 assignment.follow(&self.params, &peers);
                 assignment.subscribe(&mut self.subscriptions);
             }
@@ -170,11 +171,11 @@ mod tests {
         for assignment in &fleet.assignments {
             assert!((250..350).contains(&assignment.servers.len()));
             for &server in &assignment.servers {
-                let mut monitors: Vec<u32> = assignment.other_monitors(server).collect();
+                let mut monitors: Vec<NodeId> = assignment.other_monitors(server).collect();
                 monitors.push(assignment.node);
                 monitors.sort_unstable();
                 assert_eq!(monitors.len(), 3);
-                assert_eq!(monitors, fleet.subscriptions.of(ServerId(server)));
+                assert_eq!(monitors, fleet.subscriptions.of(server));
             }
         }
     }
@@ -188,7 +189,7 @@ mod tests {
             let before = before.of(server);
             let after = fleet.subscriptions.of(server);
             assert!(before.iter().all(|node| after.contains(node)));
-            assert_eq!(after.iter().filter(|&&node| node != 0).count(), 3);
+            assert_eq!(after.iter().filter(|&&node| node != NodeId(0)).count(), 3);
         }
         fleet.set_members(0..NODES);
         assert_eq!(fleet.subscriptions, before);

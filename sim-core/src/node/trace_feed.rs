@@ -79,7 +79,7 @@ impl TraceFeed {
         while let Some(record) = self.next
             && (record.at_ns < end_ns || self.count < batch_end)
         {
-            traffic[params.traced_node(self.count, &record) as usize].feed(record);
+            traffic[params.traced_node(self.count, &record)].feed(record);
             self.measured_work.add(&record, params.window());
             self.count += 1;
             self.read();

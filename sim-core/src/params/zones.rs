@@ -6,13 +6,14 @@ use crate::config::{NetworkConfig, Scenario};
 use crate::model::distribution::{DelayDistribution, DelaySampler};
 use crate::model::traffic_split::TrafficSplit;
 use crate::policy::view::sets::{ServerSets, SetRule, ZoneRule, Zones};
+use crate::util::ids::NodeId;
 use crate::util::time::Nanos;
 
 /// Returns whether a load balancer is absent at the start of the run.
-pub(crate) fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
+pub(crate) fn joins_later(changes: &[Planned<NodeChange>], node: NodeId) -> bool {
     let first = changes
         .iter()
-        .find(|planned| (planned.first..planned.end).contains(&node));
+        .find(|planned| (planned.first..planned.end).contains(&node.0));
     first.is_some_and(|planned| planned.change == NodeChange::Join)
 }
 
@@ -28,7 +29,7 @@ pub(crate) fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Opt
     let server_zones = to_zone_numbers(&scenario.server_zones(), &names);
 
     let mut is_up: Vec<bool> = (0..scenario.nodes.count)
-        .map(|node| !joins_later(changes, node))
+        .map(|node| !joins_later(changes, NodeId(node)))
         .collect();
     let initial_counts = count_nodes_up(&node_zones, &is_up, names.len());
     let mut nodes_up_history = vec![(0, initial_counts)];

@@ -55,7 +55,7 @@ impl Server<'_> {
         {
             if self.cores.charged_ns >= quota_ns {
                 let next_period_ns = (self.cores.past_periods + 1) * QUOTA_PERIOD_NS;
-                return events.add(next_period_ns, Event::NewQuota { server: self.id.0 });
+                return events.add(next_period_ns, Event::NewQuota { server: self.id });
             }
 
             self.cores.queue.pop_front();

@@ -59,7 +59,7 @@ impl ResponseReporter {
         actual: SignalMessage,
         at_ns: Nanos,
     ) -> SignalMessage {
-        let Some([load, latency]) = self.lie_at(params, ServerId(actual.server), at_ns) else {
+        let Some([load, latency]) = self.lie_at(params, actual.server, at_ns) else {
             return actual;
         };
         let scale = |count: u32| (f64::from(count) * load).round() as u32;

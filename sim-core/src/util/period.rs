@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::ids::NodeId;
 use super::rng::{RngExt, SimRng};
 use super::time::Nanos;
 use super::time_grid::TimeGrid;
@@ -51,13 +52,13 @@ pub(crate) struct Polls {
     /// Each node's random stream for its timing.
     streams: Vec<SimRng>,
     /// The next poll of each node, as `(quantum, node, exact due time)`.
-    due: BTreeSet<(u64, u32, Nanos)>,
+    due: BTreeSet<(u64, NodeId, Nanos)>,
 }
 
 impl Polls {
     /// Schedules the first poll of each node. `streams` has one element per node.
     pub(crate) fn new(ticks: &TimeGrid, period: Period, mut streams: Vec<SimRng>) -> Self {
-        let due = (0..).zip(&mut streams).map(|(node, stream)| {
+        let due = (0..).map(NodeId).zip(&mut streams).map(|(node, stream)| {
             let due_ns = period.draw_first_ns(stream);
             (quantum_after(ticks, due_ns, 0), node, due_ns)
         });
@@ -69,15 +70,13 @@ impl Polls {
     }
 
     /// Returns the nodes that poll in `quantum`, in ID order, and schedules their next polls.
-    pub(crate) fn take_due(&mut self, ticks: &TimeGrid, quantum: u64) -> Vec<u32> {
+    pub(crate) fn take_due(&mut self, ticks: &TimeGrid, quantum: u64) -> Vec<NodeId> {
         let mut nodes = Vec::new();
         while let Some(&(due, node, due_ns)) = self.due.first()
             && due <= quantum
         {
             self.due.pop_first();
-            let next_ns = self
-                .period
-                .draw_next_ns(due_ns, &mut self.streams[node as usize]);
+            let next_ns = self.period.draw_next_ns(due_ns, &mut self.streams[node]);
             self.due
                 .insert((quantum_after(ticks, next_ns, quantum), node, next_ns));
             nodes.push(node);

@@ -5,6 +5,7 @@ use lbsim_runner::study::Study;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::node_frame::{BelievedStatus, MAX_RECORDED_NODES, Message, MessageKind};
 use sim_core::metrics::run_result::{Frame, RunResult};
+use sim_core::util::ids::NodeId;
 use sim_core::util::time::{MILLISECOND, SECOND};
 
 const FLEET: &str = "name = 'fleet'
@@ -77,7 +78,7 @@ fn a_small_fleet_has_all_its_attempts_failures_and_heartbeats() {
     }
     for node in 0..4 {
         let failed = frames.iter().map(|frame| frame.cluster.nodes[node].failed);
-        let failures = messages(&frames, MessageKind::Failure).filter(|m| m.node == node as u32);
+        let failures = messages(&frames, MessageKind::Failure).filter(|m| m.node.index() == node);
         let servers: Vec<u32> = failures.map(|message| message.peer).collect();
         assert!(!servers.is_empty());
         assert_eq!(servers, vec![2; failed.sum::<u64>() as usize]);
@@ -96,7 +97,7 @@ fn a_small_fleet_has_all_its_attempts_failures_and_heartbeats() {
 fn the_registry_receives_all_heartbeats() {
     let frames = run_with(&[("design", "registry")], recording()).frames;
     let heartbeats = messages(&frames, MessageKind::Heartbeat);
-    let receivers: Vec<u32> = heartbeats.map(|message| message.node).collect();
+    let receivers: Vec<u32> = heartbeats.map(|message| message.node.0).collect();
     assert!((95..=100).contains(&receivers.len()), "{}", receivers.len());
     assert!(receivers.iter().all(|node| *node == u32::MAX));
 }
@@ -109,7 +110,7 @@ fn health_checks_are_recorded_unless_a_partition_cuts_them_off() {
     for (node, server, expected) in [(0, 3, 19..=20), (1, 2, 19..=20), (1, 3, 0..=0)] {
         let checks = messages(&frames, MessageKind::HealthCheck);
         let count = checks
-            .filter(|m| (m.node, m.peer) == (node, server))
+            .filter(|m| (m.node.0, m.peer) == (node, server))
             .count();
         assert!(expected.contains(&count), "{node} {server}: {count}");
     }
@@ -159,9 +160,9 @@ fn a_node_believes_in_a_crash_exactly_when_gossip_has_told_it() {
     let frames = run_with(&MONITORS, recording()).frames;
     let mut heartbeats = messages(&frames, MessageKind::Heartbeat);
     let monitor = heartbeats.find(|m| m.peer == 2).expect("a heartbeat").node;
-    for node in (0..4).filter(|node| *node != monitor) {
+    for node in (0..4).map(NodeId).filter(|node| *node != monitor) {
         let knows = |frame: &Frame| {
-            let node = &frame.cluster.nodes[node as usize];
+            let node = &frame.cluster.nodes[node];
             (node.believed_down, node.view[2].status) == (1, BelievedStatus::Down)
         };
         let is_told = |frame: &Frame| {
@@ -229,7 +230,7 @@ fn a_large_fleet_is_sampled() {
     assert_eq!(cluster.attempts_per_message, 10);
     let attempts: Vec<_> = messages(&frames, MessageKind::Attempt).collect();
     assert!((330..470).contains(&attempts.len()), "{}", attempts.len());
-    assert!(attempts.iter().any(|m| m.node >= MAX_RECORDED_NODES));
+    assert!(attempts.iter().any(|m| m.node.0 >= MAX_RECORDED_NODES));
     assert_eq!(
         messages(&frames[10..11], MessageKind::Heartbeat).count(),
         16

@@ -158,7 +158,7 @@ fn an_example_uses_every_documented_item() {
         section(&module, "/// Everything that is needed", "pub mod prelude"),
     ];
     // These are commands, paths, placeholders and the names of arguments.
-    let prose = "policy NAME list policies number impl Iterator Item node depends_on problem \
+    let prose = "policy NAME list policies impl Iterator Item node depends_on problem \
                  rust prelude sim cli examples policy_api rs ms";
     let code = API_EXAMPLE.lines().map(str::trim_start);
     let code = code.filter(|line| !line.starts_with("//"));

@@ -12,6 +12,7 @@ use crate::metrics::run_result::MembershipResult;
 use crate::node::cluster::ClusterView;
 use crate::node::statuses::{MembershipChange, NodeStatuses};
 use crate::params::RunParams;
+use crate::util::ids::NodeId;
 use crate::util::time::Nanos;
 
 /// Tracks each membership change until all nodes know about it.
@@ -33,7 +34,7 @@ pub(crate) struct Agreement {
 struct Progress {
     change: MembershipChange,
     /// The first node that may not have seen the change.
-    observer: u32,
+    observer: NodeId,
     /// The time until another node had seen it.
     first_ns: Option<Nanos>,
     /// The time until all live nodes had seen it.
@@ -52,17 +53,23 @@ impl Progress {
         let change = self.change;
         let node_count = params.context.nodes;
         let elapsed_ns = (quantum - change.quantum) * params.context.ticks.quantum_ns;
-        let is_observer = |node: u32| node != change.node && statuses.is_up(node);
-        let knows = |node: u32| nodes[node as usize].considers_alive(change.node) == change.is_up;
+        let is_observer = |node: NodeId| node != change.node && statuses.is_up(node);
+        let knows = |node: NodeId| nodes[node].considers_alive(change.node) == change.is_up;
 
-        if self.first_ns.is_none() && (0..node_count).any(|node| is_observer(node) && knows(node)) {
+        if self.first_ns.is_none()
+            && params
+                .context
+                .node_ids()
+                .any(|node| is_observer(node) && knows(node))
+        {
             self.first_ns = Some(elapsed_ns);
         }
 
-        while self.observer < node_count && (!is_observer(self.observer) || knows(self.observer)) {
-            self.observer += 1;
+        while self.observer.0 < node_count && (!is_observer(self.observer) || knows(self.observer))
+        {
+            self.observer.0 += 1;
         }
-        self.known_ns = (self.observer == node_count).then_some(elapsed_ns);
+        self.known_ns = (self.observer.0 == node_count).then_some(elapsed_ns);
     }
 }
 
@@ -74,10 +81,11 @@ fn all_believe(
     statuses: &NodeStatuses,
     nodes: &[ClusterView],
 ) -> bool {
-    let nodes_up = |ids: &[Range<u32>]| -> Vec<u32> {
+    let nodes_up = |ids: &[Range<u32>]| -> Vec<NodeId> {
         ids.iter()
             .cloned()
             .flatten()
+            .map(NodeId)
             .filter(|&id| statuses.is_up(id))
             .collect()
     };
@@ -87,7 +95,7 @@ fn all_believe(
         if subjects.contains(&observer) {
             continue;
         }
-        let view = &nodes[observer as usize];
+        let view = &nodes[observer];
         if subjects
             .iter()
             .any(|&subject| view.considers_alive(subject) != is_alive)
@@ -103,7 +111,7 @@ fn find_cause(params: &RunParams, change: MembershipChange) -> Option<usize> {
     params.events.iter().position(|event| {
         event.at_ns == change.quantum * params.context.ticks.quantum_ns
             && event.is_up() == change.is_up
-            && event.nodes.iter().any(|ids| ids.contains(&change.node))
+            && event.nodes.iter().any(|ids| ids.contains(&change.node.0))
     })
 }
 
@@ -116,7 +124,7 @@ impl Agreement {
         );
         self.pending.push(Progress {
             change,
-            observer: 0,
+            observer: NodeId(0),
             first_ns: None,
             known_ns: None,
         });

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::metrics::run_result::utilization;
 use crate::model::failure::RequestOutcome;
+use crate::util::ids::{NodeId, ServerId};
 use crate::util::time::seconds;
 
 columns! {
@@ -17,7 +18,7 @@ columns! {
     /// Number of the server's `[[servers]]` group, from 0. Groups that faults add come last.
     group: "id" = group(s, i)?.0;
     /// Number of the server's zone, from 0 in file order; unknown without zones.
-    zone: "id" [Zones] = s.zone_of_server(i as u32);
+    zone: "id" [Zones] = s.zone_of_server(ServerId(i as u32));
     /// Number of requests that the server can serve concurrently.
     concurrency: "requests" = group(s, i)?.1.concurrency;
     /// Speed of the server.
@@ -62,7 +63,7 @@ columns! {
     /// Number of the load balancer, from 0.
     balancer: "id" = i;
     /// Number of the load balancer's zone, as in `servers.csv`.
-    zone: "id" [Zones] = s.zone_of_node(i as u32);
+    zone: "id" [Zones] = s.zone_of_node(NodeId(i as u32));
     /// Requests that arrived at the load balancer in the window.
     arrived: "requests" = node.measured.arrived;
     /// The load balancer's requests of the window that got a successful response in time.
@@ -88,7 +89,7 @@ columns! {
     /// Attempts that the load balancer sent in the whole run.
     dispatched_total: "attempts" = node.dispatched;
     /// Attempts that the load balancer sent to servers in other zones, after the warm-up.
-    crossed: "attempts" [Zones] = s.zone_of_node(i as u32).map(|_| node.cross_zone);
+    crossed: "attempts" [Zones] = s.zone_of_node(NodeId(i as u32)).map(|_| node.cross_zone);
     /// Attempts after the first one of their request.
     retries_total: "attempts" [Retries] = node.retried;
     /// Retries that the load balancer's budget denied.

@@ -6,12 +6,13 @@ use crate::messages::Heartbeat;
 use crate::messages::status_report::StatusReport;
 use crate::node::cluster::PeerContext;
 use crate::node::peer_messages::{Payload, Transmission};
+use crate::util::ids::{NodeId, ServerId};
 
 impl Entry for Heartbeat {
     /// The size of the heartbeat, plus 4 bytes for the time since it first reached a node.
     const BYTES: u64 = Self::PAYLOAD_BYTES + 4;
 
-    fn server(&self) -> u32 {
+    fn server(&self) -> ServerId {
         self.server
     }
 
@@ -59,7 +60,7 @@ pub(in crate::node) const fn status_message_bytes(reports: &[StatusReport]) -> u
 pub(super) fn send_reply<E>(
     context: &mut PeerContext<'_>,
     config: &GossipConfig,
-    to: u32,
+    to: NodeId,
     reply: Reply<E>,
     wrap: fn(Exchange<E>) -> GossipMessage,
 ) {
@@ -73,7 +74,7 @@ pub(super) fn send_reply<E>(
 pub(super) fn send(
     context: &mut PeerContext<'_>,
     config: &GossipConfig,
-    to: u32,
+    to: NodeId,
     message: GossipMessage,
 ) {
     let transmission = Transmission::new(message.bytes(), config.mtu_bytes.into(), config.loss);

@@ -14,13 +14,17 @@ use crate::node::monitors::Assignment;
 use crate::params::RunParams;
 use crate::policy::PolicyState;
 use crate::policy::view::View;
+use crate::util::ids::{NodeId, ServerId};
 
 impl StatusMonitor {
     /// Creates the monitor of a node whose configuration lists the servers with IDs below
     /// `known_servers`.
     pub(super) fn for_node(params: &RunParams, known_servers: u32) -> Self {
         let mut table = Table::new(params.context.servers);
-        for (server, &capacity) in (0..known_servers).zip(&*params.context.capacities) {
+        for (server, &capacity) in (0..known_servers)
+            .map(ServerId)
+            .zip(&*params.context.capacities)
+        {
             table.merge(&StatusReport {
                 server,
                 capacity,
@@ -56,7 +60,7 @@ impl StatusMonitor {
         &mut self,
         context: &mut PeerContext<'_>,
         config: &GossipConfig,
-        (from, message): (u32, &GossipMessage),
+        (from, message): (NodeId, &GossipMessage),
         view: &mut View,
         policy: &mut PolicyState,
     ) {
@@ -134,7 +138,7 @@ fn ask_other_monitors(
     assignment: &Assignment,
     overdue: &[StatusReport],
 ) {
-    let mut by_monitor: BTreeMap<u32, Vec<StatusReport>> = BTreeMap::new();
+    let mut by_monitor: BTreeMap<NodeId, Vec<StatusReport>> = BTreeMap::new();
     for report in overdue {
         for monitor in assignment.other_monitors(report.server) {
             by_monitor.entry(monitor).or_default().push(*report);

@@ -26,13 +26,14 @@ use std::collections::BTreeMap;
 
 use super::table::{Entry, Table};
 use crate::messages::status_report::StatusReport;
+use crate::util::ids::ServerId;
 
 impl Entry for StatusReport {
     /// The size of a report in bytes: server ID (4), version (4), capacity (2), lifecycle (1) and
     /// whether the server is down (1).
     const BYTES: u64 = 12;
 
-    fn server(&self) -> u32 {
+    fn server(&self) -> ServerId {
         self.server
     }
 
@@ -52,7 +53,7 @@ pub(crate) struct StatusMonitor {
     /// The status of every server that the node has heard of.
     pub(super) table: Table<StatusReport>,
     /// The servers that the node monitors, by ID.
-    watches: BTreeMap<u32, Watch>,
+    watches: BTreeMap<ServerId, Watch>,
     /// The failure timeout, in quanta.
     pub(super) timeout: u64,
     /// Whether the node has received any message since its last round.
@@ -62,7 +63,7 @@ pub(crate) struct StatusMonitor {
     /// The quantum in which a message last ended a silence of a whole timeout.
     reconnected: u64,
     /// The servers whose entry has changed since the last call to [`Self::take_changes`].
-    changed: Vec<u32>,
+    changed: Vec<ServerId>,
 }
 
 /// What a monitor knows about one of its servers.
@@ -134,7 +135,7 @@ impl StatusMonitor {
     /// Returns the reports of the servers that have been silent for the whole timeout. The node
     /// must now ask the other monitors about these servers. A server that is still silent in a later
     /// round is reported as down.
-    pub(super) fn check(&mut self, servers: &[u32], quantum: u64) -> Vec<StatusReport> {
+    pub(super) fn check(&mut self, servers: &[ServerId], quantum: u64) -> Vec<StatusReport> {
         // One round without any message stops the reports, and a whole timeout means isolation.
         let is_connected = std::mem::take(&mut self.is_connected);
         let timeout = self.timeout;
@@ -175,7 +176,7 @@ impl StatusMonitor {
 
     /// Stops watching all but the sorted `servers`. A dropped server that only this node treated as
     /// down counts as changed, because its status in the table applies again.
-    fn retain_watches(&mut self, servers: &[u32]) {
+    fn retain_watches(&mut self, servers: &[ServerId]) {
         self.watches.retain(|server, watch| {
             let is_kept = servers.binary_search(server).is_ok();
             if !is_kept && watch.is_unheard {
@@ -220,7 +221,7 @@ impl StatusMonitor {
     }
 
     /// Writes this node's report to the table if it is newer than the entry and disagrees with it.
-    fn publish(&mut self, server: u32) {
+    fn publish(&mut self, server: ServerId) {
         let Some(Watch { report, .. }) = self.watches.get(&server) else {
             return;
         };

@@ -29,6 +29,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use crate::config::{GossipConfig, GossipMode, GossipPayload};
+use crate::util::ids::ServerId;
 use crate::util::rng::mix;
 
 /// The size of a message header: sender (4), kind (2) and count (2).
@@ -50,7 +51,7 @@ pub(crate) trait Entry: Copy {
     const BYTES: u64;
 
     /// Returns the ID of the server that the entry describes.
-    fn server(&self) -> u32;
+    fn server(&self) -> ServerId;
 
     /// Returns the precedence of the entry. Of two entries for a server, the higher rank wins.
     fn rank(&self) -> u64;
@@ -73,7 +74,7 @@ pub(crate) enum Exchange<E> {
     /// Starts an exchange of the entries that differ from this snapshot.
     Sketch(Table<E>, GossipMode),
     /// Requests the entries of these servers.
-    Wanted(Vec<u32>),
+    Wanted(Vec<ServerId>),
     /// Entries that the receiver lacks.
     Entries(Vec<E>),
     /// Requests the receiver's whole table.
@@ -123,7 +124,7 @@ struct Difference<E> {
     /// The entries that the peer lacks.
     newer: Vec<E>,
     /// The servers for which the peer holds a higher-ranked entry.
-    older: Vec<u32>,
+    older: Vec<ServerId>,
     /// The number of entries that are in only one of the tables. If the tables hold different
     /// entries for a server, both entries count.
     size: u64,
@@ -139,8 +140,8 @@ impl<E: Entry> Table<E> {
     }
 
     /// Returns the entry of `server`, or `None` if the node has not heard of it.
-    pub(crate) fn get(&self, server: u32) -> Option<E> {
-        self.0.entries[server as usize]
+    pub(crate) fn get(&self, server: ServerId) -> Option<E> {
+        self.0.entries[server]
     }
 
     /// Stores `entry` if it outranks the server's current entry. Returns whether it was stored.
@@ -149,9 +150,9 @@ impl<E: Entry> Table<E> {
         if known.is_some_and(|known| known.rank() >= entry.rank()) {
             return false;
         }
-        let hash = |entry: &E| mix(mix(u64::from(entry.server()) + 1) ^ entry.rank());
+        let hash = |entry: &E| mix(mix(u64::from(entry.server().0) + 1) ^ entry.rank());
         let rows = Arc::make_mut(&mut self.0);
-        let index = entry.server() as usize;
+        let index = entry.server().index();
         rows.checksums[index / BLOCK_SERVERS] ^= known.as_ref().map_or(0, hash) ^ hash(entry);
         rows.entries[index] = Some(*entry);
         true

@@ -71,7 +71,7 @@ impl FailureCounters {
         at_ns: Nanos,
     ) -> Option<Nanos> {
         let config = &self.config;
-        let streaks = &mut self.streaks[server.index()];
+        let streaks = &mut self.streaks[server];
         let Some(kind) = failure else {
             *streaks = Streaks::default();
             return None;
@@ -110,7 +110,7 @@ impl FailureCounters {
         window_ns: Nanos,
     ) -> Option<Nanos> {
         let limit = self.config.consecutive_failures as usize;
-        let recent_ns = &mut self.recent_ns[server.index()];
+        let recent_ns = &mut self.recent_ns[server];
         recent_ns.push_back(at_ns);
         while let Some(&oldest_ns) = recent_ns.front()
             && (recent_ns.len() > limit || at_ns - oldest_ns >= window_ns)
@@ -125,7 +125,7 @@ impl FailureCounters {
 
     /// Resets the consecutive failures of a server. Failures in a window remain until they expire.
     pub(super) fn end_streaks(&mut self, server: ServerId) {
-        self.streaks[server.index()] = Streaks::default();
+        self.streaks[server] = Streaks::default();
     }
 
     /// Forgets all failures.

@@ -16,7 +16,7 @@ pub(crate) struct UpdateBatcher {
     /// When the pending changes are due. `None` if there are none.
     pub(crate) due_ns: Option<Nanos>,
     /// The new exclusion reasons of each server that has a pending change.
-    pending: BTreeMap<u32, BlockReasons>,
+    pending: BTreeMap<ServerId, BlockReasons>,
 }
 
 impl UpdateBatcher {
@@ -38,7 +38,7 @@ impl UpdateBatcher {
     /// Returns the exclusion reasons that `server` will have after the next batch, or `None` if it
     /// has no pending change.
     pub(crate) fn pending(&self, server: ServerId) -> Option<BlockReasons> {
-        self.pending.get(&server.0).copied()
+        self.pending.get(&server).copied()
     }
 
     /// Queues a change. It is due immediately, unless a batch was applied within the last window.
@@ -56,11 +56,11 @@ impl UpdateBatcher {
             self.due_ns
                 .map_or(due_ns, |earlier_ns| earlier_ns.min(due_ns)),
         );
-        self.pending.insert(server.0, reasons);
+        self.pending.insert(server, reasons);
     }
 
     /// Takes the pending changes, by server ID, if they are due at `now_ns`.
-    pub(crate) fn take_due(&mut self, now_ns: Nanos) -> BTreeMap<u32, BlockReasons> {
+    pub(crate) fn take_due(&mut self, now_ns: Nanos) -> BTreeMap<ServerId, BlockReasons> {
         if self.due_ns.is_none_or(|due_ns| due_ns > now_ns) {
             return BTreeMap::new();
         }
@@ -83,7 +83,7 @@ mod tests {
                 batcher.push(ServerId(now_ns as u32), BlockReasons::EJECTED, now_ns);
             }
             let due = batcher.take_due(now_ns);
-            applied.extend(due.into_keys().map(|server| (server, now_ns)));
+            applied.extend(due.into_keys().map(|server| (server.0, now_ns)));
         }
         assert_eq!(applied, [(5, 5), (30, 130), (60, 130), (250, 250)]);
     }

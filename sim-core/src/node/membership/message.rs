@@ -4,6 +4,8 @@
 //! keeps the highest. Two lists that have received the same claims are therefore equal, regardless
 //! of the order of arrival. Only a member itself increases its incarnation.
 
+use crate::util::ids::NodeId;
+
 /// The size of a message without its claims: kind (1), sender (4), sender's incarnation (8),
 /// sequence number (4), target (4) and number of claims (2).
 const MESSAGE_BYTES: u64 = 23;
@@ -45,13 +47,13 @@ pub(crate) struct MemberEntry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Claim {
     /// The member that the claim is about.
-    pub(crate) node: u32,
+    pub(crate) node: NodeId,
     /// The incarnation of the member to which the claim applies.
     pub(crate) incarnation: u64,
     /// The claimed state.
     pub(crate) state: MemberState,
     /// The node that made the claim.
-    pub(crate) author: u32,
+    pub(crate) author: NodeId,
 }
 
 impl Claim {
@@ -73,7 +75,7 @@ pub(crate) enum MessageKind {
     /// Asks the receiver to ping `target` and to relay the result (`ping-req` in SWIM).
     PingFor {
         /// The member to probe.
-        target: u32,
+        target: NodeId,
         /// Identifies the probe.
         sequence: u32,
     },

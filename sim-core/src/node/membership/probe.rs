@@ -13,13 +13,14 @@ use super::{Membership, MembershipContext, advance_timer, pick};
 use crate::config::ProbeOrder;
 use crate::config::balancer::membership_rules::INDIRECT_PROBES;
 use crate::node::sample;
+use crate::util::ids::NodeId;
 use crate::util::rng::{SimRng, uniform_below};
 
 /// The probing state of one node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Prober {
     /// The targets of the current pass, in order.
-    ring: Vec<u32>,
+    ring: Vec<NodeId>,
     /// The index of the next target in `ring`.
     next_index: usize,
     /// The sequence number of the latest ping.
@@ -33,7 +34,7 @@ pub(crate) struct Prober {
 /// A probe that has not been acknowledged yet.
 #[derive(Clone, Copy, Debug)]
 struct Probe {
-    target: u32,
+    target: NodeId,
     sequence: u32,
     /// The quantum in which helpers are asked to ping the target, or `u64::MAX` once they have
     /// been.
@@ -45,7 +46,7 @@ struct Probe {
 /// A ping that this node has sent on behalf of another member.
 #[derive(Clone, Copy, Debug)]
 struct Relay {
-    requester: u32,
+    requester: NodeId,
     requester_sequence: u32,
     sequence: u32,
     /// The quantum in which the ping times out.
@@ -55,7 +56,7 @@ struct Relay {
 impl Prober {
     /// Inserts a new member at a random position, so that the nodes do not all probe it at the same
     /// time.
-    pub(crate) fn admit(&mut self, node: u32, stream: &mut SimRng) {
+    pub(crate) fn admit(&mut self, node: NodeId, stream: &mut SimRng) {
         if !self.ring.contains(&node) {
             let index = uniform_below(stream, self.ring.len() as u32 + 1) as usize;
             self.ring.insert(index, node);
@@ -154,7 +155,7 @@ impl Membership {
         self.send(target, MessageKind::Ping { sequence }, cx);
     }
 
-    fn next_target(&mut self, cx: &mut MembershipContext<'_>) -> Option<u32> {
+    fn next_target(&mut self, cx: &mut MembershipContext<'_>) -> Option<NodeId> {
         if self.others.is_empty() {
             return None;
         }
@@ -200,8 +201,8 @@ impl Membership {
     /// Pings `target` on behalf of `requester`.
     pub(super) fn relay(
         &mut self,
-        requester: u32,
-        target: u32,
+        requester: NodeId,
+        target: NodeId,
         sequence: u32,
         cx: &mut MembershipContext<'_>,
     ) {

@@ -5,26 +5,27 @@
 //! timeout, with the formula from memberlist ([`MembershipTiming::suspicion_timeout`]).
 
 use crate::config::balancer::membership_rules::MembershipTiming;
+use crate::util::ids::NodeId;
 
 /// An open suspicion of one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Suspicion {
     /// The suspected member.
-    pub(crate) node: u32,
+    pub(crate) node: NodeId,
     /// The quantum in which the member is declared dead.
     pub(crate) expires: u64,
     /// The quantum in which the suspicion started.
     opened: u64,
     /// The size of the cluster when the suspicion started.
     members: u32,
-    accusers: Vec<u32>,
+    accusers: Vec<NodeId>,
 }
 
 impl Suspicion {
     /// Starts a suspicion of `node` by `accuser` in `quantum`, in a cluster of `members` nodes.
     pub(crate) fn new(
-        node: u32,
-        accuser: u32,
+        node: NodeId,
+        accuser: NodeId,
         members: u32,
         quantum: u64,
         rules: &MembershipTiming,
@@ -41,7 +42,7 @@ impl Suspicion {
 
     /// Adds `accuser` and shortens the timeout. Returns `false` if that accuser is already known or
     /// the timeout is at its minimum.
-    pub(crate) fn confirm(&mut self, accuser: u32, rules: &MembershipTiming) -> bool {
+    pub(crate) fn confirm(&mut self, accuser: NodeId, rules: &MembershipTiming) -> bool {
         let accusers = self.accusers.len() as u32;
         let is_counted =
             accusers <= rules.confirmations(self.members) && !self.accusers.contains(&accuser);

@@ -112,14 +112,13 @@ impl C3 {
         self.compared.clear();
 
         let Some(replicas) = self.config.replicas else {
-            self.compared
-                .extend(candidates.eligible(gate).map(ServerId));
+            self.compared.extend(candidates.eligible(gate));
             return;
         };
         for _ in 0..replicas {
             let drawn = candidates.draw_other(gate, &self.compared, stream);
             let Some(server) = drawn else { break };
-            self.compared.push(ServerId(server));
+            self.compared.push(server);
         }
     }
 }
@@ -137,8 +136,8 @@ impl Policy for C3 {
             ..
         } = self;
 
-        let score = |server: &ServerId| {
-            means[server.index()].score(candidates.state(server.0).local_in_flight, *nodes)
+        let score = |&server: &ServerId| {
+            means[server].score(candidates.state(server).local_in_flight, *nodes)
         };
         let scored = compared.iter().map(|server| (score(server), *server));
         let (lowest, mut best) = scored.min_by(|a, b| a.0.total_cmp(&b.0))?;
@@ -154,9 +153,9 @@ impl Policy for C3 {
 
         // Without a refresh, a server that was slow once might never be measured again.
         if stream.random_bool(config.refresh) {
-            let winner = means[best.index()];
-            for loser in compared.iter().filter(|&&server| server != best) {
-                means[loser.index()].approach(&winner, config.alpha);
+            let winner = means[best];
+            for &loser in compared.iter().filter(|&&server| server != best) {
+                means[loser].approach(&winner, config.alpha);
             }
         }
 
@@ -167,7 +166,7 @@ impl Policy for C3 {
         if response.is_ok() {
             let response_ns = response.latency_ns() as f64;
             update_mean(
-                &mut self.means[server.index()].response_ns,
+                &mut self.means[server].response_ns,
                 self.config.alpha,
                 response_ns,
             );
@@ -177,7 +176,7 @@ impl Policy for C3 {
     fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
         if signal.kind == SignalKind::Response {
             let alpha = self.config.alpha;
-            let means = &mut self.means[signal.server as usize];
+            let means = &mut self.means[signal.server];
             update_mean(&mut means.service_ns, alpha, f64::from(signal.latency_ns));
             update_mean(&mut means.waiting, alpha, f64::from(signal.waiting));
         }

@@ -90,9 +90,9 @@ impl Policy for Lsq {
         let gate = self.config.capacity_gate;
         self.ranking
             .choose(candidates, gate, stream, |server, state| {
-                let Estimate { queue, rank } = self.estimates[server as usize];
+                let Estimate { queue, rank } = self.estimates[server];
                 let queue = f64::from(queue.max(state.local_in_flight));
-                ((queue + 1.0) / self.weights[server as usize], rank)
+                ((queue + 1.0) / self.weights[server], rank)
             })
     }
 
@@ -109,18 +109,18 @@ impl Policy for Lsq {
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        let estimate = &mut self.estimates[server.index()];
+        let estimate = &mut self.estimates[server];
         estimate.queue = estimate.queue.saturating_add(1);
         self.ranking.tracker.mark(server);
     }
 
     fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
-        self.estimates[signal.server as usize] = Estimate {
+        self.estimates[signal.server] = Estimate {
             queue: signal.load,
             rank: self.next_rank,
         };
         self.next_rank -= 1;
-        self.ranking.tracker.mark(ServerId(signal.server));
+        self.ranking.tracker.mark(signal.server);
     }
 
     fn select_probe_targets(
@@ -130,11 +130,7 @@ impl Policy for Lsq {
         targets: &mut Vec<ServerId>,
     ) {
         for _ in 0..self.config.probes {
-            targets.extend(
-                candidates
-                    .draw_other(Gate::Off, targets, stream)
-                    .map(ServerId),
-            );
+            targets.extend(candidates.draw_other(Gate::Off, targets, stream));
         }
     }
 }
@@ -156,10 +152,9 @@ mod tests {
         let mut policy = Lsq::new(LsqConfig::default(), &context, stream);
         // The first selection fills the ranking, so the loads below must update it.
         policy.choose(&candidates(&view, 1, None), stream);
-        for (server, load) in (0..).zip(loads) {
-            for _ in 0..in_flight[server as usize] {
-                view.edit(&mut policy)
-                    .begin_retry_reservation(ServerId(server));
+        for (server, load) in (0..).map(ServerId).zip(loads) {
+            for _ in 0..in_flight[server] {
+                view.edit(&mut policy).begin_retry_reservation(server);
             }
             let signal = SignalMessage {
                 server,

@@ -104,7 +104,7 @@ struct Prequal {
 /// An entry of the pool.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct ProbeResponse {
-    server: u32,
+    server: ServerId,
     rif: u32,
     latency_ns: f32,
     arrived_ns: Nanos,
@@ -167,7 +167,7 @@ impl Policy for Prequal {
         let rank = self.rank();
 
         let mut best_rank = u64::MAX;
-        let mut best_server = 0;
+        let mut best_server = ServerId::default();
         let mut eligible_count = 0;
         for response in &self.pool {
             if candidates.is_eligible(response.server, gate) {
@@ -183,16 +183,16 @@ impl Policy for Prequal {
 
         // A single response leaves nothing to compare.
         if eligible_count < 2 {
-            return candidates.draw_eligible(gate, stream).map(ServerId);
+            return candidates.draw_eligible(gate, stream);
         }
-        Some(ServerId(best_server))
+        Some(best_server)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         let Some(index) = self
             .pool
             .iter()
-            .position(|response| response.server == server.0)
+            .position(|response| response.server == server)
         else {
             return;
         };
@@ -265,11 +265,7 @@ impl Policy for Prequal {
         self.probes_due += self.config.probes;
         while self.probes_due >= 1.0 {
             self.probes_due -= 1.0;
-            targets.extend(
-                candidates
-                    .draw_other(Gate::Off, targets, stream)
-                    .map(ServerId),
-            );
+            targets.extend(candidates.draw_other(Gate::Off, targets, stream));
         }
     }
 }
@@ -287,7 +283,7 @@ mod tests {
         let mut policy = Prequal::new(config, 100, &mut stream(1, 0, Purpose::Policy, 0));
         for &(server, load, latency_ns, at_ns) in responses {
             let signal = SignalMessage {
-                server,
+                server: ServerId(server),
                 load,
                 latency_ns,
                 ..SignalMessage::default()
@@ -298,7 +294,11 @@ mod tests {
     }
 
     fn servers(policy: &Prequal) -> Vec<u32> {
-        policy.pool.iter().map(|response| response.server).collect()
+        policy
+            .pool
+            .iter()
+            .map(|response| response.server.0)
+            .collect()
     }
 
     fn choose(policy: &mut Prequal, at_ns: Nanos, seed: u64) -> u32 {

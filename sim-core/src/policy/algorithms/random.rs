@@ -24,8 +24,6 @@ impl Parameters for RandomConfig {
 impl Policy for RandomConfig {
     #[inline]
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        candidates
-            .draw_eligible(self.capacity_gate, stream)
-            .map(ServerId)
+        candidates.draw_eligible(self.capacity_gate, stream)
     }
 }

@@ -57,7 +57,7 @@ impl Policy for RoundRobin {
                 position + 1
             };
             if candidates.is_eligible(server, self.capacity_gate) {
-                return Some(ServerId(server));
+                return Some(server);
             }
         }
         None

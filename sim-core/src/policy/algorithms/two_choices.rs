@@ -95,7 +95,12 @@ impl From<Replacement> for Option<bool> {
 impl LoadMetric {
     /// Returns a server's load by this measure. The view already distinguishes `Combined` from
     /// `Reported`.
-    pub(crate) fn load(self, candidates: &Candidates<'_>, server: u32, state: &ServerState) -> u32 {
+    pub(crate) fn load(
+        self,
+        candidates: &Candidates<'_>,
+        server: ServerId,
+        state: &ServerState,
+    ) -> u32 {
         if self == Self::Own {
             state.local_in_flight - candidates.pending_attempts(server)
         } else {
@@ -175,7 +180,7 @@ impl TwoChoices {
             };
             let Some(server) = drawn else { break };
             if replacement != Replacement::With {
-                self.drawn.push(ServerId(server));
+                self.drawn.push(server);
             }
 
             let load = signal.load(candidates, server, candidates.state(server));
@@ -187,10 +192,10 @@ impl TwoChoices {
     }
 
     /// Draws an eligible server. If it was drawn before, returns the next eligible one instead.
-    fn draw_or_next(&self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
+    fn draw_or_next(&self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let gate = self.config.capacity_gate;
         let server = candidates.draw_eligible(gate, stream)?;
-        if !self.drawn.contains(&ServerId(server)) {
+        if !self.drawn.contains(&server) {
             return Some(server);
         }
         let mut eligible = candidates.eligible(gate);
@@ -204,7 +209,7 @@ impl TwoChoices {
 /// Tracks the server with the lowest key among those offered.
 #[derive(Default)]
 pub(crate) struct MinTracker<K> {
-    best: Option<(K, u32)>,
+    best: Option<(K, ServerId)>,
     tied: u32,
 }
 
@@ -212,7 +217,7 @@ impl<K: PartialOrd> MinTracker<K> {
     /// Considers `server`. With a `stream`, all tied servers are equally likely to be kept
     /// (reservoir sampling); without one, the first is kept.
     #[inline]
-    pub(crate) fn offer(&mut self, key: K, server: u32, stream: Option<&mut SimRng>) {
+    pub(crate) fn offer(&mut self, key: K, server: ServerId, stream: Option<&mut SimRng>) {
         match &mut self.best {
             Some((lowest, _)) if key > *lowest => {}
             Some((lowest, best)) if key == *lowest => {
@@ -232,8 +237,15 @@ impl<K: PartialOrd> MinTracker<K> {
 
     /// Returns the best server so far.
     pub(crate) fn server(&self) -> Option<ServerId> {
-        self.best.as_ref().map(|&(_, server)| ServerId(server))
+        self.best.as_ref().map(|&(_, server)| server)
     }
+}
+
+/// Draws two distinct servers out of the IDs `0..servers`.
+#[inline]
+fn draw_pair(stream: &mut SimRng, servers: u32) -> (ServerId, ServerId) {
+    let (a, b) = distinct_pair(stream, servers);
+    (ServerId(a), ServerId(b))
 }
 
 impl Policy for TwoChoices {
@@ -247,7 +259,7 @@ impl Policy for TwoChoices {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         if self.distinct_pair && candidates.len() >= 2 {
             // If both are eligible, the pair is uniform among the eligible ones.
-            let (a, b) = distinct_pair(stream, candidates.len());
+            let (a, b) = draw_pair(stream, candidates.len());
             let state_a = candidates.state(a);
             let state_b = candidates.state(b);
 
@@ -267,11 +279,11 @@ impl Policy for TwoChoices {
                 let load_a = self.config.signal.load(candidates, a, state_a);
                 let load_b = self.config.signal.load(candidates, b, state_b);
                 if load_a == load_b && self.config.ties == DrawTies::Random {
-                    return Some(ServerId(if uniform_below(stream, 2) == 0 { b } else { a }));
+                    return Some(if uniform_below(stream, 2) == 0 { b } else { a });
                 }
                 // Avoid a branch, because the CPU cannot predict this comparison.
                 let less_loaded = std::hint::select_unpredictable(load_b < load_a, b, a);
-                return Some(ServerId(less_loaded));
+                return Some(less_loaded);
             }
         }
 
@@ -292,9 +304,9 @@ impl TwoChoices {
         let servers = view.states().len() as u32;
         let mut checksum = 0;
         for _ in 0..arrivals {
-            let (a, b) = distinct_pair(&mut stream, servers);
-            checksum ^= view.states()[ServerId(a)].local_in_flight;
-            checksum ^= view.states()[ServerId(b)].local_in_flight;
+            let (a, b) = draw_pair(&mut stream, servers);
+            checksum ^= view.states()[a].local_in_flight;
+            checksum ^= view.states()[b].local_in_flight;
         }
         // The compiler would remove reads whose result is unused.
         std::hint::black_box(checksum);

@@ -40,12 +40,12 @@ impl Policy for WeightedRandom {
         for _ in 0..MAX_RANDOM_DRAWS {
             let server = self.draw.draw(candidates, stream)?;
             if candidates.is_eligible(server, self.capacity_gate) {
-                return Some(ServerId(server));
+                return Some(server);
             }
         }
         let eligible = candidates.eligible(self.capacity_gate);
         draw_weighted(
-            eligible.map(|server| (ServerId(server), self.draw.weight(server))),
+            eligible.map(|server| (server, self.draw.weight(server))),
             stream,
         )
     }
@@ -69,13 +69,17 @@ impl WeightedDraw {
     }
 
     /// Returns the configured weight of `server`.
-    pub(crate) fn weight(&self, server: u32) -> f64 {
-        self.weights[server as usize]
+    pub(crate) fn weight(&self, server: ServerId) -> f64 {
+        self.weights[server]
     }
 
     /// Draws a server, eligible or not, or returns `None` if there are no servers. O(1) unless the
     /// list of servers has changed.
-    pub(crate) fn draw(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
+    pub(crate) fn draw(
+        &mut self,
+        candidates: &Candidates<'_>,
+        stream: &mut SimRng,
+    ) -> Option<ServerId> {
         if self.members.refresh(candidates) {
             let weights: Vec<f64> = self.members.iter().map(|s| self.weight(s)).collect();
             self.table = AliasTable::new(&weights);

@@ -33,7 +33,7 @@ pub(crate) fn choose(
 fn select_best(
     view: &View,
     candidates: &Candidates<'_>,
-    servers: impl Iterator<Item = u32>,
+    servers: impl Iterator<Item = ServerId>,
     stream: &mut SimRng,
 ) -> Option<ServerId> {
     let forbidden = BlockReasons::UNUSABLE
@@ -42,7 +42,7 @@ fn select_best(
     let mut best = MinTracker::default();
     for server in servers {
         let is_available = candidates.is_available(server);
-        if is_available || !view.reasons(ServerId(server)).has(forbidden) {
+        if is_available || !view.reasons(server).has(forbidden) {
             let state = candidates.state(server);
             let load =
                 f64::from(candidates.load_from_state(state)) / f64::from(state.capacity.max(1));

@@ -36,7 +36,7 @@ impl SharedTables {
             Some(fleet) => {
                 let mut in_fleet = vec![0.0; weights.len()];
                 for &server in &fleet.members {
-                    in_fleet[server as usize] = weights[server as usize];
+                    in_fleet[server] = weights[server];
                 }
                 build(&in_fleet)
             }
@@ -119,10 +119,10 @@ mod tests {
         });
 
         for (server, reasons) in [
-            (0, BlockReasons::CHECKS_FAILED),
-            (1, BlockReasons::DRAINING),
-            (4, BlockReasons::NONE),
-            (2, BlockReasons::GONE),
+            (ServerId(0), BlockReasons::CHECKS_FAILED),
+            (ServerId(1), BlockReasons::DRAINING),
+            (ServerId(4), BlockReasons::NONE),
+            (ServerId(2), BlockReasons::GONE),
         ] {
             for (view, table) in &mut nodes {
                 let mut policy = RandomConfig::default();
@@ -133,7 +133,7 @@ mod tests {
                     heard_quantum: 1,
                     ..Heartbeat::default()
                 }]);
-                editor.block(ServerId(server), reasons);
+                editor.block(server, reasons);
                 editor.update_fleet((0..5).map(ServerId), |_| true);
                 table.get(&candidates(view, 0, None));
             }

@@ -73,8 +73,8 @@ fn first_eligible(
     hash: u64,
     candidates: &Candidates<'_>,
     gate: Gate,
-) -> Option<u32> {
-    let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
+) -> Option<ServerId> {
+    let is_eligible = |&server: &ServerId| candidates.is_eligible(server, gate);
     let mut sequence = table.sequence(hash);
     let early_match = sequence
         .by_ref()
@@ -105,11 +105,11 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPoli
         let first = first_eligible(table, hash, candidates, gate)?;
 
         let Some(bound) = &mut self.bound else {
-            return Some(ServerId(first));
+            return Some(first);
         };
         let in_flight = |server| candidates.state(server).local_in_flight;
         if bound.has_room(first, in_flight(first)) {
-            return Some(ServerId(first));
+            return Some(first);
         }
 
         // The quick test has failed. The exact bound depends on which servers are usable.
@@ -117,7 +117,7 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync + 'static> Policy for HashPoli
             bound.set_usable(server, candidates.is_eligible(server, gate))
         });
         let server = bound.select(hash, first, table.sequence(hash), in_flight);
-        Some(ServerId(server))
+        Some(server)
     }
 
     fn on_state_change(&mut self, server: ServerId, state: &ServerState) {

@@ -10,7 +10,7 @@ pub(crate) struct Members {
     /// [`Candidates::server_list_changes`] at the last refresh, or `None` before the first.
     changes: Option<u32>,
     /// The server ID at each position, or `None` if positions equal IDs.
-    servers: Option<Vec<u32>>,
+    servers: Option<Vec<ServerId>>,
     /// Number of servers in the list.
     pub len: u32,
 }
@@ -31,14 +31,14 @@ impl Members {
     }
 
     /// Returns the ID of the server at `position`.
-    pub(crate) fn server(&self, position: u32) -> u32 {
+    pub(crate) fn server(&self, position: u32) -> ServerId {
         self.servers
             .as_ref()
-            .map_or(position, |servers| servers[position as usize])
+            .map_or(ServerId(position), |servers| servers[position as usize])
     }
 
     /// Returns the server IDs in order of position.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = u32> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = ServerId> + '_ {
         (0..self.len).map(|position| self.server(position))
     }
 }

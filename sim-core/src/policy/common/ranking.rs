@@ -18,7 +18,7 @@ const VERIFY_ONE_IN: Nanos = 64;
 #[derive(Debug, Default)]
 pub(crate) struct ChangeTracker {
     /// The servers that await a refresh, in any order and possibly repeated.
-    changed: Vec<u32>,
+    changed: Vec<ServerId>,
     /// How long the other servers stay unchanged. `None` forces a full scan.
     validity: Option<ScanValidity>,
     /// Total number of servers. With more changes than this, a full scan is cheaper.
@@ -30,7 +30,7 @@ impl ChangeTracker {
     #[inline]
     pub(crate) fn mark(&mut self, server: ServerId) {
         if self.validity.is_some() {
-            self.changed.push(server.0);
+            self.changed.push(server);
             if self.changed.len() > self.servers {
                 self.validity = None;
             }
@@ -50,7 +50,7 @@ impl ChangeTracker {
     #[inline]
     fn mark_all(&mut self, candidates: &Candidates<'_>) {
         self.changed.clear();
-        self.changed.extend(0..candidates.len());
+        self.changed.extend(candidates.ids());
         self.servers = candidates.len() as usize;
         self.validity = Some(candidates.scan_validity());
     }
@@ -63,7 +63,7 @@ impl ChangeTracker {
     pub(crate) fn update(
         &mut self,
         candidates: &Candidates<'_>,
-        mut refresh: impl FnMut(u32) -> bool,
+        mut refresh: impl FnMut(ServerId) -> bool,
     ) {
         let is_last_scan_valid = self
             .validity
@@ -86,7 +86,7 @@ impl ChangeTracker {
 
         if cfg!(debug_assertions) && candidates.at_ns().is_multiple_of(VERIFY_ONE_IN) {
             assert!(
-                (0..candidates.len()).all(|server| !refresh(server)),
+                candidates.ids().all(|server| !refresh(server)),
                 "a change was missed"
             );
         }
@@ -96,7 +96,7 @@ impl ChangeTracker {
 /// Sorts `servers` and removes duplicates, with a shortcut for up to two servers.
 #[expect(clippy::inline_always, reason = "every selection calls it")]
 #[inline(always)]
-fn sort_and_dedup(servers: &mut Vec<u32>) {
+fn sort_and_dedup(servers: &mut Vec<ServerId>) {
     match &mut servers[..] {
         // The common case: one request was sent and one has ended.
         [first, second] if first != second => {
@@ -158,7 +158,7 @@ impl Ranking {
         candidates: &Candidates<'_>,
         gate: Gate,
         stream: &mut SimRng,
-        mut rank: impl FnMut(u32, &ServerState) -> (f64, u64),
+        mut rank: impl FnMut(ServerId, &ServerState) -> (f64, u64),
     ) -> Option<ServerId> {
         let Self { tracker, order } = self;
         tracker.update(candidates, |server| {
@@ -166,11 +166,12 @@ impl Ranking {
             let is_eligible = candidates.is_eligible_with_state(server, state, gate);
             let entry = is_eligible.then(|| rank(server, state));
             match order {
-                Order::First(tournament) => {
-                    tournament.set(server, entry.map(|(key, sequence)| (key, sequence as f64)))
-                }
-                Order::Oldest(queues) => queues.set(server, entry),
-                Order::Random(ties) => ties.set(server, entry.map(|(key, _)| key)),
+                Order::First(tournament) => tournament.set(
+                    server.0,
+                    entry.map(|(key, sequence)| (key, sequence as f64)),
+                ),
+                Order::Oldest(queues) => queues.set(server.0, entry),
+                Order::Random(ties) => ties.set(server.0, entry.map(|(key, _)| key)),
             }
         });
         let server = match order {

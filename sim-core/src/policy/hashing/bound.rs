@@ -18,6 +18,7 @@
 
 use std::sync::Arc;
 
+use crate::util::ids::ServerId;
 use crate::util::rng::{SeedableRng, SimRng, uniform_below};
 
 /// Where a request goes if its server is full.
@@ -48,7 +49,7 @@ pub(crate) struct LoadBound {
     /// Total weight of the usable servers. It is valid while `weight_before` is not empty.
     usable_weight: f64,
     /// Scratch space for shuffling the usable servers.
-    order: Vec<u32>,
+    order: Vec<ServerId>,
 }
 
 impl LoadBound {
@@ -78,9 +79,8 @@ impl LoadBound {
     }
 
     /// Marks a server as usable or not. Returns whether that was a change.
-    pub(crate) fn set_usable(&mut self, server: u32, is_usable: bool) -> bool {
-        let has_changed =
-            std::mem::replace(&mut self.usable[server as usize], is_usable) != is_usable;
+    pub(crate) fn set_usable(&mut self, server: ServerId, is_usable: bool) -> bool {
+        let has_changed = std::mem::replace(&mut self.usable[server], is_usable) != is_usable;
         if has_changed {
             self.weight_before.clear();
         }
@@ -94,9 +94,9 @@ impl LoadBound {
 
     /// A quick, conservative test: returns whether a server with `in_flight` requests has room even
     /// if all servers are usable, which gives it the fewest slots.
-    pub(crate) fn has_room(&self, server: u32, in_flight: u32) -> bool {
+    pub(crate) fn has_room(&self, server: ServerId, in_flight: u32) -> bool {
         let in_flight = f64::from(in_flight);
-        let fewest = self.slots() * self.weights[server as usize] / self.total_weight;
+        let fewest = self.slots() * self.weights[server] / self.total_weight;
         match self.overflow {
             Overflow::Next => in_flight < fewest.floor().max(1.0),
             Overflow::Jump => in_flight <= fewest.ceil().max(1.0),
@@ -110,10 +110,10 @@ impl LoadBound {
     pub(crate) fn select(
         &mut self,
         hash: u64,
-        first: u32,
-        mut sequence: impl Iterator<Item = u32>,
-        in_flight: impl Fn(u32) -> u32,
-    ) -> u32 {
+        first: ServerId,
+        mut sequence: impl Iterator<Item = ServerId>,
+        in_flight: impl Fn(ServerId) -> u32,
+    ) -> ServerId {
         if self.weight_before.is_empty() {
             self.sum_usable_weights();
         }
@@ -122,7 +122,7 @@ impl LoadBound {
         match self.overflow {
             Overflow::Next => sequence
                 .find(|&server| {
-                    self.usable[server as usize]
+                    self.usable[server]
                         && u64::from(in_flight(server)) < self.rounded_share(server, slots)
                 })
                 .unwrap_or(first),
@@ -142,25 +142,34 @@ impl LoadBound {
     /// Returns a usable server's part of the `slots`, which is at least 1. Rounding the running total
     /// instead of each part loses no slot.
     #[inline]
-    fn rounded_share(&self, server: u32, slots: f64) -> u64 {
+    fn rounded_share(&self, server: ServerId, slots: f64) -> u64 {
         let slots_up_to = |weight: f64| (weight * slots / self.usable_weight) as u64;
-        let start = self.weight_before[server as usize];
-        let end = start + self.weights[server as usize];
+        let start = self.weight_before[server];
+        let end = start + self.weights[server];
         (slots_up_to(end) - slots_up_to(start)).max(1)
     }
 
     /// Tries `first`, and then the usable servers in an order that depends on `hash`. Returns the
     /// first server that has room, or else the least overloaded server.
-    fn jump(&mut self, hash: u64, first: u32, slots: f64, in_flight: impl Fn(u32) -> u32) -> u32 {
+    fn jump(
+        &mut self,
+        hash: u64,
+        first: ServerId,
+        slots: f64,
+        in_flight: impl Fn(ServerId) -> u32,
+    ) -> ServerId {
         // A server has room while its overload is at most 1.
-        let overload_of = |server: u32| {
-            let share = slots * self.weights[server as usize] / self.usable_weight;
+        let overload_of = |server: ServerId| {
+            let share = slots * self.weights[server] / self.usable_weight;
             f64::from(in_flight(server)) / share.ceil().max(1.0)
         };
         let mut best_server = first;
         let mut lowest_overload = overload_of(first);
 
-        let usable = (0..).zip(&self.usable).filter(|(_, is_usable)| **is_usable);
+        let usable = (0..)
+            .map(ServerId)
+            .zip(&self.usable)
+            .filter(|(_, is_usable)| **is_usable);
         self.order.clear();
         self.order.extend(usable.map(|(server, _)| server));
 
@@ -193,18 +202,20 @@ mod tests {
         let mut bound = LoadBound::new(factor, overflow, &weights.into());
         let mut in_flight = vec![0_u32; weights.len()];
         let servers = weights.len() as u32;
-        (0..servers).for_each(|server| assert!(bound.set_usable(server, true)));
+        (0..servers)
+            .map(ServerId)
+            .for_each(|server| assert!(bound.set_usable(server, true)));
         for _ in 0..requests {
-            let first = key as u32 % servers;
-            let sequence = (0..servers).map(|step| (first + step) % servers);
-            let has_room = bound.has_room(first, in_flight[first as usize]);
-            let server = bound.select(key, first, sequence, |server| in_flight[server as usize]);
+            let first = ServerId(key as u32 % servers);
+            let sequence = (0..servers).map(|step| ServerId((first.0 + step) % servers));
+            let has_room = bound.has_room(first, in_flight[first]);
+            let server = bound.select(key, first, sequence, |server| in_flight[server]);
             assert!(
                 !has_room || server == first,
                 "{first} has room, and {server} is selected"
             );
             bound.record_send();
-            in_flight[server as usize] += 1;
+            in_flight[server] += 1;
         }
         in_flight
     }
@@ -245,13 +256,17 @@ mod tests {
     fn unusable_servers_have_no_slots() {
         let mut bound = LoadBound::new(200, Overflow::Next, &[1.0; 3].into());
         (0..8).for_each(|_| bound.record_send());
-        let in_flight = |server: u32| if server == 0 { 8 } else { 0 };
+        let in_flight = |server: ServerId| if server == ServerId(0) { 8 } else { 0 };
         // There are 18 slots: 6 each for three servers, or 9 each for two.
         for (usable, expected) in [([true; 3], 1), ([true, false, true], 0)] {
             (0..)
+                .map(ServerId)
                 .zip(usable)
                 .for_each(|(server, is_usable)| _ = bound.set_usable(server, is_usable));
-            assert_eq!(bound.select(0, 0, 0..3, in_flight), expected);
+            assert_eq!(
+                bound.select(0, ServerId(0), (0..3).map(ServerId), in_flight),
+                ServerId(expected)
+            );
         }
     }
 }

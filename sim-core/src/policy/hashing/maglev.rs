@@ -10,13 +10,14 @@
 //! Eisenbud et al., "Maglev", 2016, listing 1.
 
 use super::{HashTable, Hasher};
+use crate::util::ids::ServerId;
 use crate::util::rng::mix;
 
 /// A Maglev lookup table.
 #[derive(Clone, Debug)]
 pub(crate) struct Maglev {
     /// The server in each entry.
-    entries: Vec<u32>,
+    entries: Vec<ServerId>,
 }
 
 /// Number of hashes of a key after which all entries are tried in order. If 90% of the servers are
@@ -24,11 +25,11 @@ pub(crate) struct Maglev {
 const MAX_REHASHES: u64 = 64;
 
 /// Marks an entry that no server has claimed yet.
-const FREE: u32 = u32::MAX;
+const FREE: ServerId = ServerId(u32::MAX);
 
 /// The state of one server while the table is built.
 struct FillState {
-    server: u32,
+    server: ServerId,
     weight: f64,
     /// The server takes its next turn when the round times its weight reaches this value.
     target: f64,
@@ -40,7 +41,7 @@ struct FillState {
 
 impl FillState {
     /// Starts the server's permutation of `size` entries, which two independent hashes define.
-    fn new(server: u32, weight: f64, size: u64, hasher: Hasher) -> Self {
+    fn new(server: ServerId, weight: f64, size: u64, hasher: Hasher) -> Self {
         Self {
             server,
             weight,
@@ -53,7 +54,7 @@ impl FillState {
 
     /// Claims the next free entry of the server's permutation. There must be a free entry.
     #[inline]
-    fn claim_entry(&mut self, entries: &mut [u32]) {
+    fn claim_entry(&mut self, entries: &mut [ServerId]) {
         let size = entries.len() as u64;
         while entries[self.entry as usize] != FREE {
             // This is `% size` without a division.
@@ -70,6 +71,7 @@ impl Maglev {
         let size = u64::from(size);
         let heaviest = weights.iter().copied().fold(0.0, f64::max);
         let mut states: Vec<FillState> = (0..)
+            .map(ServerId)
             .zip(weights)
             .filter(|(_, weight)| **weight > 0.0)
             .map(|(server, &weight)| FillState::new(server, weight, size, hasher))
@@ -104,7 +106,7 @@ impl HashTable for Maglev {
     /// permutations are arithmetic progressions, so one server can follow another
     /// disproportionately often.
     #[inline]
-    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = ServerId> + '_ {
         let size = self.entries.len() as u64;
         let at = move |hash: u64| self.entries[(hash % size) as usize];
         let rehashed = (1..MAX_REHASHES).map(move |number| at(mix(hash ^ number)));
@@ -131,10 +133,7 @@ mod tests {
 
     fn counts(table: &Maglev, servers: usize) -> Vec<u32> {
         let mut counts = vec![0; servers];
-        table
-            .entries
-            .iter()
-            .for_each(|&server| counts[server as usize] += 1);
+        table.entries.iter().for_each(|&server| counts[server] += 1);
         counts
     }
 
@@ -168,8 +167,10 @@ mod tests {
         let table = Maglev::new(&[1.0; 210], 65_537, hasher);
         let mut keys = [0; 10];
         for key in 0..20_000 {
-            let server = table.sequence(hasher.key(key)).find(|&server| server < 10);
-            keys[server.unwrap() as usize] += 1;
+            let server = table
+                .sequence(hasher.key(key))
+                .find(|&server| server < ServerId(10));
+            keys[server.unwrap()] += 1;
         }
         assert!(keys.iter().all(|n| (1_800..2_200).contains(n)), "{keys:?}");
     }

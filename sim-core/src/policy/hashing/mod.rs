@@ -12,6 +12,7 @@ pub(crate) mod bound;
 pub(crate) mod maglev;
 pub(crate) mod ring;
 
+use crate::util::ids::ServerId;
 use crate::util::rng::mix;
 
 pub(crate) use maglev::Maglev;
@@ -21,7 +22,7 @@ pub(crate) use ring::{NearestRing, Ring};
 pub(crate) trait HashTable {
     /// Returns the servers to try for `hash`, in order. Every server in the table appears at least
     /// once, and may repeat.
-    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_;
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = ServerId> + '_;
 }
 
 /// The salted hash functions of one run.
@@ -42,9 +43,9 @@ impl Hasher {
 
     /// Returns the hash with index `number` of a server.
     #[inline]
-    pub(crate) const fn server(self, server: u32, number: u64) -> u64 {
+    pub(crate) const fn server(self, server: ServerId, number: u64) -> u64 {
         // This differs from `key`, so that no key always hashes exactly onto a server's point.
-        mix(mix(((server as u64) << 32) ^ !self.0) ^ number)
+        mix(mix(((server.0 as u64) << 32) ^ !self.0) ^ number)
     }
 }
 
@@ -58,12 +59,15 @@ mod tests {
         for key in 0..90_000 {
             let hash = hasher.key(key);
             let before = table.sequence(hash).next().unwrap();
-            let after = table.sequence(hash).find(|&server| server != 7).unwrap();
+            let after = table
+                .sequence(hash)
+                .find(|&server| server != ServerId(7))
+                .unwrap();
             assert!(
-                before == 7 || after == before,
+                before == ServerId(7) || after == before,
                 "key {key} moved from {before} to {after}"
             );
-            moved_keys[after as usize] += u32::from(before == 7);
+            moved_keys[after] += u32::from(before == ServerId(7));
         }
         assert_eq!(moved_keys[7], 0);
         // About 9,000 keys move, so about 1,000 to each server.

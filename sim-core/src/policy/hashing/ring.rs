@@ -10,6 +10,7 @@
 //! A lookup is O(log points), and a point takes 12 bytes. Source: Karger et al. 1997.
 
 use super::{HashTable, Hasher};
+use crate::util::ids::ServerId;
 
 /// A consistent hashing ring.
 #[derive(Clone, Debug)]
@@ -17,7 +18,7 @@ pub(crate) struct Ring {
     /// The hashes of the points, in ascending order.
     points: Vec<u64>,
     /// The server that owns each point.
-    servers: Vec<u32>,
+    servers: Vec<ServerId>,
 }
 
 impl Ring {
@@ -36,9 +37,9 @@ impl Ring {
         let lightest_points = (lightest_share * f64::from(minimum)).ceil();
         let size = (lightest_points / lightest_share).min(f64::from(maximum));
 
-        let mut points: Vec<(u64, u32)> = Vec::with_capacity(size as usize + 1);
+        let mut points: Vec<(u64, ServerId)> = Vec::with_capacity(size as usize + 1);
         let mut target_len = 0.0;
-        for (server, weight) in (0..).zip(weights) {
+        for (server, weight) in (0..).map(ServerId).zip(weights) {
             target_len += size * (weight / total_weight);
             for number in 0.. {
                 // Allow for rounding errors in sums that are mathematically whole numbers.
@@ -58,7 +59,7 @@ impl Ring {
 impl HashTable for Ring {
     /// Goes once around the ring, yielding each server once per point.
     #[inline]
-    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = ServerId> + '_ {
         let start = self.points.partition_point(|&point| point < hash);
         let (before, after) = self.servers.split_at(start);
         after.iter().chain(before).copied()
@@ -75,7 +76,7 @@ pub(crate) struct NearestRing(pub(crate) Ring);
 impl HashTable for NearestRing {
     /// Yields each server once per point. Of two points at the same distance, the one before `hash`
     /// comes first.
-    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = ServerId> + '_ {
         let Ring { points, servers } = &self.0;
         let start = points.partition_point(|&point| point < hash);
         // Going clockwise from the hash, these are the points that have not been visited.
@@ -99,11 +100,11 @@ mod tests {
 
     /// The reference lookup: scans all points for the nearest one at or after `hash`, skipping the
     /// `excluded` servers.
-    fn by_scan(points: &[(u64, u32)], hash: u64, excluded: &[u32]) -> Option<u32> {
+    fn by_scan(points: &[(u64, ServerId)], hash: u64, excluded: &[u32]) -> Option<ServerId> {
         let distance = |point: u64| point.wrapping_sub(hash);
         points
             .iter()
-            .filter(|(_, server)| !excluded.contains(server))
+            .filter(|(_, server)| !excluded.contains(&server.0))
             .min_by_key(|(point, server)| (distance(*point), *server))
             .map(|&(_, server)| server)
     }
@@ -124,7 +125,7 @@ mod tests {
             for excluded in [&[][..], &[1], &[0, 2, 4]] {
                 let chosen = ring
                     .sequence(hash)
-                    .find(|server| !excluded.contains(server));
+                    .find(|server| !excluded.contains(&server.0));
                 assert_eq!(
                     chosen,
                     by_scan(&points, hash, excluded),
@@ -154,10 +155,13 @@ mod tests {
     fn the_earlier_point_wins_at_an_equal_distance() {
         let ring = NearestRing(Ring {
             points: vec![10, 20],
-            servers: vec![0, 1],
+            servers: vec![ServerId(0), ServerId(1)],
         });
         let first = |hash| ring.sequence(hash).next();
-        assert_eq!([first(15), first(16)], [Some(0), Some(1)]);
+        assert_eq!(
+            [first(15), first(16)],
+            [Some(ServerId(0)), Some(ServerId(1))]
+        );
     }
 
     /// Checks Envoy's sizing rule: a whole number of points for the lightest server, and a total
@@ -176,7 +180,7 @@ mod tests {
         ] {
             let ring = Ring::new(weights, minimum, maximum, hasher);
             let counts: Vec<_> = (0..weights.len() as u32)
-                .map(|server| points(&ring, server))
+                .map(|server| points(&ring, ServerId(server)))
                 .collect();
             assert_eq!(counts, expected, "{weights:?} {minimum} {maximum}");
         }

@@ -175,7 +175,7 @@ impl Policy for Schedule {
             TurnTies::Heap => heap.pick(weight, is_eligible),
             TurnTies::FirstIn => edf.pick(weight, is_eligible),
         };
-        picked.map(|position| ServerId(server(position)))
+        picked.map(server)
     }
 
     fn on_load_signal(&mut self, note: &SignalMessage, at_ns: Nanos) {
@@ -205,7 +205,7 @@ struct Edf {
 }
 
 impl Edf {
-    /// Creates the schedule for servers `0..n` with these positive weights, as it is after
+    /// Creates the schedule for the positions `0..n` with these positive weights, as it is after
     /// `selections` selections. A server has its turns at the multiples of `1 / weight`.
     fn new(weights: &[f64], selections: u32) -> Self {
         let order = TournamentTree::new(weights.len());
@@ -218,7 +218,7 @@ impl Edf {
         // Replaying all selections would be slow, so jump to the time that they take.
         let time = f64::from(selections) / weights.iter().sum::<f64>();
         let mut remaining = selections;
-        for (server, weight) in (0..).zip(weights) {
+        for (position, weight) in (0..).zip(weights) {
             let turns = turns_before(time, *weight);
             remaining = remaining.saturating_sub(turns as u32);
 
@@ -226,12 +226,12 @@ impl Edf {
             let deadline = (turns + 1.0) / weight;
             edf.now = edf.now.max(last_turn);
             // Among equal deadlines, the server with the earliest previous turn comes first.
-            edf.order.set(server, Some((deadline, last_turn - time)));
+            edf.order.set(position, Some((deadline, last_turn - time)));
         }
 
         // Replay the few selections that were rounded off.
         for _ in 0..remaining {
-            let picked = edf.pick(|server| weights[server as usize], |_| true);
+            let picked = edf.pick(|position| weights[position as usize], |_| true);
             if picked.is_none() {
                 break;
             }
@@ -247,46 +247,46 @@ impl Edf {
         is_eligible: impl Fn(u32) -> bool,
     ) -> Option<u32> {
         for _ in 0..MAX_RANDOM_DRAWS {
-            let (server, _) = self.order.first()?;
-            self.reschedule(server, weight(server));
-            if is_eligible(server) {
-                return Some(server);
+            let (position, _) = self.order.first()?;
+            self.reschedule(position, weight(position));
+            if is_eligible(position) {
+                return Some(position);
             }
         }
-        let turns = (0..).map_while(|server| Some((self.order.get(server)?, server)));
-        let eligible = turns.filter(|&(_, server)| is_eligible(server));
-        let (_, server) =
+        let turns = (0..).map_while(|position| Some((self.order.get(position)?, position)));
+        let eligible = turns.filter(|&(_, position)| is_eligible(position));
+        let (_, position) =
             eligible.reduce(|first, other| if other < first { other } else { first })?;
-        self.reschedule(server, weight(server));
-        Some(server)
+        self.reschedule(position, weight(position));
+        Some(position)
     }
 
-    /// Schedules the server's next turn.
-    fn reschedule(&mut self, server: u32, weight: f64) {
-        let (deadline, _) = self.order.get(server).unwrap_or_default();
+    /// Schedules the next turn of the server at `position`.
+    fn reschedule(&mut self, position: u32, weight: f64) {
+        let (deadline, _) = self.order.get(position).unwrap_or_default();
         self.now = self.now.max(deadline);
         self.order
-            .set(server, Some((self.now + 1.0 / weight, self.entries)));
+            .set(position, Some((self.now + 1.0 / weight, self.entries)));
         self.entries += 1.0;
     }
 }
 
-/// Traefik's scheduler: pairs of deadline and server in a binary heap that orders ties exactly like
+/// Traefik's scheduler: pairs of deadline and position in a binary heap that orders ties exactly like
 /// Go's `container/heap`.
 #[derive(Debug, Default)]
 struct GoHeap(Vec<(f64, u32)>);
 
 impl GoHeap {
-    /// Creates the heap for servers `0..n` with these weights. They are inserted in an order
+    /// Creates the heap for the positions `0..n` with these weights. They are inserted in an order
     /// shuffled by `seed`, or in ID order if it is 0.
     fn new(weights: &[f64], seed: u32) -> Self {
         let mut order: Vec<u32> = (0..weights.len() as u32).collect();
         if seed > 0 {
-            order.sort_by_cached_key(|&server| mix(u64::from(seed) << 32 | u64::from(server)));
+            order.sort_by_cached_key(|&position| mix(u64::from(seed) << 32 | u64::from(position)));
         }
         let mut heap = Self::default();
-        for server in order {
-            heap.push((1.0 / weights[server as usize], server));
+        for position in order {
+            heap.push((1.0 / weights[position as usize], position));
         }
         heap
     }
@@ -323,14 +323,14 @@ impl GoHeap {
         weight: impl Fn(u32) -> f64,
         is_eligible: impl Fn(u32) -> bool,
     ) -> Option<u32> {
-        if !self.0.iter().any(|&(_, server)| is_eligible(server)) {
+        if !self.0.iter().any(|&(_, position)| is_eligible(position)) {
             return None;
         }
         loop {
-            let (deadline, server) = self.pop()?;
-            self.push((deadline + 1.0 / weight(server), server));
-            if is_eligible(server) {
-                return Some(server);
+            let (deadline, position) = self.pop()?;
+            self.push((deadline + 1.0 / weight(position), position));
+            if is_eligible(position) {
+                return Some(position);
             }
         }
     }
@@ -405,7 +405,7 @@ mod tests {
     #[test]
     fn skipping_selections_equals_making_them() {
         let weights = [1.0, 2.317, 5.713, 0.931];
-        let select = |edf: &mut Edf| edf.pick(|server| weights[server as usize], |_| true);
+        let select = |edf: &mut Edf| edf.pick(|position| weights[position as usize], |_| true);
         let mut plain = Edf::new(&weights, 0);
         let selected: Vec<_> = (0..400).map(|_| select(&mut plain)).collect();
         for selections in 0..300 {

@@ -23,6 +23,6 @@ impl Parameters for FirstAvailableConfig {
 
 impl Policy for FirstAvailableConfig {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
-        candidates.eligible(self.capacity_gate).next().map(ServerId)
+        candidates.eligible(self.capacity_gate).next()
     }
 }

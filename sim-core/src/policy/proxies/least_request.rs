@@ -123,7 +123,7 @@ impl LeastRequest {
         let changes = Some(candidates.server_list_changes());
         if self.server_list_changes != changes {
             self.server_list_changes = changes;
-            let weight = |server: u32| self.weights[server as usize];
+            let weight = |server: ServerId| self.weights[server];
             self.weights_differ = differ(candidates.servers().map(weight));
         }
     }

@@ -135,13 +135,13 @@ impl Policy for LeastTime {
         if config.inflight {
             let at_ms = candidates.at_ns() / MILLISECOND;
             for server in candidates.servers() {
-                let times = &mut times[server as usize];
+                let times = &mut times[server];
                 if times.in_flight > 0 && peers.is_usable(candidates, server) {
                     let age_ms = times.age_sum_ms / times.in_flight + (at_ms - times.changed_ms);
                     let before_ms = times.inflight_ms;
                     times.inflight_ms = average(before_ms, age_ms);
                     if times.inflight_ms != before_ms {
-                        peers.tracker.mark(ServerId(server));
+                        peers.tracker.mark(server);
                     }
                 }
             }
@@ -149,7 +149,7 @@ impl Policy for LeastTime {
         peers.select_lowest(candidates, TakeTurn::OnTie, |peers, server| {
             let halvings =
                 peers.since_checked_ns(server, candidates.at_ns()) / config.half_life_ns();
-            let time_ms = times[server as usize].effective_ms(halvings);
+            let time_ms = times[server].effective_ms(halvings);
             (time_ms * (1 + u64::from(candidates.state(server).local_in_flight))) as f64
         })
     }
@@ -169,7 +169,7 @@ impl Policy for LeastTime {
     fn on_send(&mut self, server: ServerId, _: &ServerState, at_ns: Nanos) {
         self.peers.record_send(server);
         if self.config.inflight {
-            let times = &mut self.times[server.index()];
+            let times = &mut self.times[server];
             times.advance_to(at_ns / MILLISECOND);
             times.in_flight += 1;
         }
@@ -177,7 +177,7 @@ impl Policy for LeastTime {
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
         let took_ms = response.latency_ns() / MILLISECOND;
-        let times = &mut self.times[server.index()];
+        let times = &mut self.times[server];
         if self.config.inflight {
             times.advance_to(response.at_ns / MILLISECOND);
             times.in_flight -= 1;

@@ -63,14 +63,13 @@ struct ModuloHash {
 impl Policy for ModuloHash {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let positions =
-            |server: u32| ((self.weights[server as usize] * POSITIONS_PER_WEIGHT) as u64).max(1);
+            |server: ServerId| ((self.weights[server] * POSITIONS_PER_WEIGHT) as u64).max(1);
         let total = candidates.eligible(Gate::Off).map(positions).sum();
         let position = self.hasher.key(candidates.key()).checked_rem(total)?;
         let mut end = 0;
-        let selected = candidates.eligible(Gate::Off).find(|&server| {
+        candidates.eligible(Gate::Off).find(|&server| {
             end += positions(server);
             position < end
-        });
-        selected.map(ServerId)
+        })
     }
 }

@@ -94,7 +94,7 @@ impl Policy for PeakEwma {
         } = self.config;
         candidates.draw_less_loaded(capacity_gate, stream, |server| {
             let in_flight = candidates.state(server).local_in_flight;
-            self.costs[server as usize].load(in_flight, candidates.at_ns(), tau_ns)
+            self.costs[server].load(in_flight, candidates.at_ns(), tau_ns)
         })
     }
 
@@ -102,7 +102,7 @@ impl Policy for PeakEwma {
         let failed = !matches!(response.status, None | Some(Status::Ok | Status::TimedOut));
         let penalty_ns = self.config.failure_penalty_ns.filter(|_| failed);
         let rtt_ns = penalty_ns.unwrap_or(response.latency_ns()) as f64;
-        self.costs[server.index()].observe(rtt_ns, response.at_ns, self.config.tau_ns);
+        self.costs[server].observe(rtt_ns, response.at_ns, self.config.tau_ns);
     }
 }
 

@@ -34,12 +34,12 @@ impl Parameters for PickFirstConfig {
 #[derive(Debug)]
 struct PickFirst {
     shuffle: bool,
-    connected: Option<u32>,
+    connected: Option<ServerId>,
 }
 
 impl Policy for PickFirst {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        let is_eligible = |server: &u32| candidates.is_eligible(*server, Gate::Off);
+        let is_eligible = |server: &ServerId| candidates.is_eligible(*server, Gate::Off);
         let server = self.connected.filter(is_eligible).or_else(|| {
             if self.shuffle {
                 candidates.draw_eligible(Gate::Off, stream)
@@ -51,6 +51,6 @@ impl Policy for PickFirst {
         if self.connected.is_none() || self.connected != candidates.excluded() {
             self.connected = server;
         }
-        server.map(ServerId)
+        server
     }
 }

@@ -31,7 +31,7 @@ impl View {
         let mut joined = Vec::new();
         let mut left = Vec::new();
         for server in servers {
-            let was_in = fleet.members.binary_search(&server.0).is_ok();
+            let was_in = fleet.members.binary_search(&server).is_ok();
             let reasons = self.reasons(server);
             // A load balancer with a subset never hears of the other servers.
             let is_in = if reasons.has(BlockReasons::UNKNOWN) {
@@ -40,8 +40,8 @@ impl View {
                 !reasons.has(BlockReasons::GONE)
             };
             match (was_in, is_in) {
-                (false, true) => joined.push(server.0),
-                (true, false) => left.push(server.0),
+                (false, true) => joined.push(server),
+                (true, false) => left.push(server),
                 _ => {}
             }
         }

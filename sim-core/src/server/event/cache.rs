@@ -4,7 +4,6 @@ use super::{Context, EventServer, Job};
 use crate::messages::work::Work;
 use crate::model::key_cache::CacheLimits;
 use crate::params::server_behavior::CacheParams;
-use crate::util::ids::ServerId;
 use crate::util::rng::mix;
 use crate::util::time::{Nanos, round_to_u64};
 
@@ -43,7 +42,7 @@ impl EventServer {
         else {
             return false;
         };
-        let seed = cx.params.server_seed(ServerId(self.id));
+        let seed = cx.params.server_seed(self.id);
         let Some(expiry_ns) = initial.expiry_ns(work.key(), seed, cx.at_ns) else {
             return false;
         };

@@ -390,7 +390,7 @@ impl<'a> Testbed<'a> {
                 .push(Reverse((due_ns, Timer::ClientTimeout(number))));
         }
 
-        let node = request.node as usize % self.balancers.len();
+        let node = request.node.index() % self.balancers.len();
         let role = Role::Client {
             node,
             request: Some(number),

@@ -23,6 +23,7 @@ use crate::config::fleet::zones::ranges;
 use crate::messages::{Dispatch, REGISTRY_ID, ServerMessage};
 use crate::settings::prelude::*;
 use crate::settings::units::MAX_DURATION_NS;
+use crate::util::ids::{NodeId, ServerId};
 use crate::util::rng::{SimRng, draw_bool};
 use crate::util::time::Nanos;
 
@@ -260,8 +261,8 @@ impl Hosts {
     fn has(&self, host: Host) -> bool {
         match host {
             Host::Node(REGISTRY_ID) => self.has_registry,
-            Host::Node(node) => contains(&self.nodes, node),
-            Host::Server(server) => contains(&self.servers, server),
+            Host::Node(node) => contains(&self.nodes, node.0),
+            Host::Server(server) => contains(&self.servers, server.0),
         }
     }
 }
@@ -274,16 +275,16 @@ fn contains(ascending: &[Range<u32>], id: u32) -> bool {
 /// One end of a message. The registry is the node [`REGISTRY_ID`].
 #[derive(Clone, Copy, Debug)]
 enum Host {
-    Node(u32),
-    Server(u32),
+    Node(NodeId),
+    Server(ServerId),
 }
 
 impl Host {
     /// Returns a number that no other host has.
     const fn key(self) -> u64 {
         match self {
-            Self::Node(node) => node as u64,
-            Self::Server(server) => 1 << 32 | server as u64,
+            Self::Node(node) => node.0 as u64,
+            Self::Server(server) => 1 << 32 | server.0 as u64,
         }
     }
 }
@@ -335,17 +336,17 @@ impl Channel {
     }
 
     /// Returns the route from `node` to `server`.
-    pub(crate) const fn to_server(self, node: u32, server: u32) -> Route {
+    pub(crate) const fn to_server(self, node: NodeId, server: ServerId) -> Route {
         self.route(Host::Node(node), Host::Server(server))
     }
 
     /// Returns the route from `server` to `node`.
-    pub(crate) const fn to_node(self, server: u32, node: u32) -> Route {
+    pub(crate) const fn to_node(self, server: ServerId, node: NodeId) -> Route {
         self.route(Host::Server(server), Host::Node(node))
     }
 
     /// Returns the route from one node to another.
-    pub(crate) const fn between_nodes(self, from: u32, to: u32) -> Route {
+    pub(crate) const fn between_nodes(self, from: NodeId, to: NodeId) -> Route {
         self.route(Host::Node(from), Host::Node(to))
     }
 }
@@ -400,7 +401,7 @@ impl Links {
 
     /// Returns whether a fault can affect a heartbeat of `server` that would arrive at `at_ns`.
     #[inline(never)]
-    pub(crate) fn affects_heartbeats(&self, server: u32, at_ns: Nanos) -> bool {
+    pub(crate) fn affects_heartbeats(&self, server: ServerId, at_ns: Nanos) -> bool {
         let sends =
             |from: &Hosts, to: &Hosts| from.has(Host::Server(server)) && !to.nodes.is_empty();
         self.0

@@ -49,10 +49,10 @@ impl NodeStep<'_> {
     }
 
     /// Returns whether a selection from `candidates` can use `server` if the server has room.
-    fn is_up(&self, candidates: &Candidates<'_>, server: u32) -> bool {
+    fn is_up(&self, candidates: &Candidates<'_>, server: ServerId) -> bool {
         candidates.is_available(server)
             || self.params.context.sets.is_some()
-                && self.policy.is_level_in_panic(ServerId(server))
+                && self.policy.is_level_in_panic(server)
                 && candidates.is_in_service(server)
     }
 
@@ -79,7 +79,7 @@ impl NodeStep<'_> {
         let mut is_outage = true;
         for server in candidates.servers() {
             if self.is_up(&candidates, server) {
-                if predicate(self, ServerId(server)) {
+                if predicate(self, server) {
                     return true;
                 }
                 is_outage = false;
@@ -92,7 +92,7 @@ impl NodeStep<'_> {
     }
 
     /// Returns whether the requests that wait for `server` may still go there.
-    pub(super) fn keeps_queue(&self, at_ns: Nanos, ServerId(server): ServerId) -> bool {
+    pub(super) fn keeps_queue(&self, at_ns: Nanos, server: ServerId) -> bool {
         let candidates = Candidates::new(self.view, self.failure_cutoff, at_ns, None);
         self.is_up(&candidates, server) || candidates.is_only_draining(server)
     }

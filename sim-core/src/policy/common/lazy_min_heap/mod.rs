@@ -29,6 +29,8 @@ use std::collections::binary_heap::PeekMut;
 
 use self::entry::Entry;
 
+use crate::util::ids::ServerId;
+
 /// The value in `keys` for a server without a live entry. It is above every valid key.
 const ABSENT: u32 = u32::MAX;
 
@@ -52,15 +54,17 @@ const MAX_ENTRIES_PER_SERVER: usize = 2;
 /// # Example
 ///
 /// ```
-/// use sim_core::policy::prelude::LazyMinHeap;
+/// use sim_core::policy::prelude::{LazyMinHeap, ServerId};
 ///
 /// let mut latencies = [30, 10, 20];
 /// let mut heap = LazyMinHeap::new(vec![0; 3]);
-/// assert_eq!(heap.find_min(None, |server| Some(latencies[server as usize])), Some(1));
+/// let fastest = heap.find_min(None, |server| Some(latencies[server]));
+/// assert_eq!(fastest, Some(ServerId(1)));
 ///
 /// // A key that rises needs no call.
 /// latencies[1] = 40;
-/// assert_eq!(heap.find_min(None, |server| Some(latencies[server as usize])), Some(2));
+/// let fastest = heap.find_min(None, |server| Some(latencies[server]));
+/// assert_eq!(fastest, Some(ServerId(2)));
 /// ```
 #[derive(Debug)]
 pub struct LazyMinHeap {
@@ -94,8 +98,8 @@ impl LazyMinHeap {
     /// Records that `server` is eligible and that its key is now `key`. This takes O(1) unless the
     /// key has fallen and is among the lowest.
     #[inline]
-    pub fn offer(&mut self, server: u32, key: u32) {
-        if key < self.limit && key < self.keys[server as usize] {
+    pub fn offer(&mut self, server: ServerId, key: u32) {
+        if key < self.limit && key < self.keys[server] {
             self.push(server, key);
         }
     }
@@ -111,9 +115,9 @@ impl LazyMinHeap {
     #[inline]
     pub fn find_min(
         &mut self,
-        exclude: Option<u32>,
-        current_key: impl Fn(u32) -> Option<u32>,
-    ) -> Option<u32> {
+        exclude: Option<ServerId>,
+        current_key: impl Fn(ServerId) -> Option<u32>,
+    ) -> Option<ServerId> {
         let best = loop {
             if self.entries.is_empty() && self.limit != ABSENT {
                 self.refill(&current_key);
@@ -123,10 +127,9 @@ impl LazyMinHeap {
             };
             let Reverse(entry) = *top;
             let server = entry.server();
-            let index = server as usize;
 
             let is_superseded =
-                entry.key() != self.keys[index] || entry.rank() != self.ranks[index];
+                entry.key() != self.keys[server] || entry.rank() != self.ranks[server];
             if is_superseded {
                 PeekMut::pop(top);
                 continue;
@@ -140,12 +143,12 @@ impl LazyMinHeap {
                 Some(key) if key == entry.key() => break Some(server),
                 // The key has changed. The heap moves the corrected entry when `top` is dropped.
                 Some(key) if key < self.limit => {
-                    self.keys[index] = key;
+                    self.keys[server] = key;
                     *top = Reverse(Entry::new(key, entry.rank(), server));
                 }
                 // The server is not eligible, or its key has reached the limit.
                 _ => {
-                    self.keys[index] = ABSENT;
+                    self.keys[server] = ABSENT;
                     PeekMut::pop(top);
                 }
             }
@@ -159,7 +162,7 @@ impl LazyMinHeap {
     }
 
     /// Adds a live entry for `server`, which invalidates its previous one.
-    fn push(&mut self, server: u32, key: u32) {
+    fn push(&mut self, server: ServerId, key: u32) {
         if self.entries.len() >= MAX_ENTRIES_PER_SERVER * self.keys.len() {
             // Dropping the outdated entries would not be enough: a key that returns to an earlier
             // value makes an old entry live again. The next selection refills the heap.
@@ -167,11 +170,8 @@ impl LazyMinHeap {
             self.limit = 0;
             return;
         }
-        self.keys[server as usize] = key;
-        self.entries.push(Reverse(Entry::new(
-            key,
-            self.ranks[server as usize],
-            server,
-        )));
+        self.keys[server] = key;
+        self.entries
+            .push(Reverse(Entry::new(key, self.ranks[server], server)));
     }
 }

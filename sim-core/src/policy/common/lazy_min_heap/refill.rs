@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use super::{ABSENT, Entry, LazyMinHeap};
+use crate::util::ids::ServerId;
 
 /// A refill keeps one in this many servers. Because that is a fixed fraction, the cost of reading
 /// all servers is amortized over the later removals of the kept entries.
@@ -15,10 +16,10 @@ const MIN_KEPT: usize = 8;
 impl LazyMinHeap {
     /// Fills the empty heap with the eligible servers that have the lowest keys, including all ties.
     #[cold]
-    pub(super) fn refill(&mut self, current_key: impl Fn(u32) -> Option<u32>) {
+    pub(super) fn refill(&mut self, current_key: impl Fn(ServerId) -> Option<u32>) {
         let entry = |(server, &rank)| Some(Reverse(Entry::new(current_key(server)?, rank, server)));
         let mut entries = std::mem::take(&mut self.entries).into_vec();
-        entries.extend((0..).zip(&self.ranks).filter_map(entry));
+        entries.extend((0..).map(ServerId).zip(&self.ranks).filter_map(entry));
         let kept = MIN_KEPT + self.keys.len() / KEPT_ONE_IN;
         self.limit = ABSENT;
         if entries.len() > kept {
@@ -29,7 +30,7 @@ impl LazyMinHeap {
         }
         self.keys.fill(ABSENT);
         for Reverse(entry) in &entries {
-            self.keys[entry.server() as usize] = entry.key();
+            self.keys[entry.server()] = entry.key();
         }
         self.entries = entries.into();
         self.set_aside.clear();

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use super::{ABSENT, Entry, LazyMinHeap};
+use crate::util::ids::ServerId;
 use crate::util::rng::SimRng;
 use crate::util::ziggurat::Exponential;
 
@@ -22,8 +23,8 @@ impl LazyMinHeap {
     /// process has no memory, so each of the tied servers is equally likely to be selected.
     /// [`Self::draw_step`] draws such steps.
     #[inline]
-    pub fn advance_rank(&mut self, server: u32, step: u64) {
-        let rank = &mut self.ranks[server as usize];
+    pub fn advance_rank(&mut self, server: ServerId, step: u64) {
+        let rank = &mut self.ranks[server];
         // A server that was ineligible for a while does not catch up on the turns that it missed.
         self.virtual_time = self.virtual_time.max(*rank);
         *rank = self.virtual_time + step;
@@ -34,7 +35,7 @@ impl LazyMinHeap {
             return;
         }
         // The excluded server is on top again, so this entry cannot be changed in place.
-        let key = std::mem::replace(&mut self.keys[server as usize], ABSENT);
+        let key = std::mem::replace(&mut self.keys[server], ABSENT);
         self.push(server, key);
     }
 }

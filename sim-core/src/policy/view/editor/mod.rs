@@ -101,7 +101,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
                 Merged::Status => true,
             };
             if must_notify {
-                self.notify(ServerId(heartbeat.server));
+                self.notify(heartbeat.server);
             }
         }
     }
@@ -109,7 +109,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     /// Merges a heartbeat that a peer has passed on. The failure timeout runs from when the heartbeat first
     /// reached a node, unless this node has heard from the server since then.
     pub(crate) fn merge_relayed(&mut self, heartbeat: &Heartbeat) {
-        let known = self.heard_quantum(ServerId(heartbeat.server));
+        let known = self.heard_quantum(heartbeat.server);
         let heard_quantum = known.max(heartbeat.heard_quantum);
         self.merge(&[heartbeat.arriving_in(heard_quantum.into())]);
     }

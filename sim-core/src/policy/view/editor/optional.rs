@@ -32,27 +32,27 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     #[inline]
     pub(crate) fn record_latency(&mut self, server: ServerId, at_ns: Nanos, latency_ns: Nanos) {
         if let Some(checker) = self.view.plausibility_checker_mut() {
-            checker.record_response(server.0, at_ns, latency_ns);
+            checker.record_response(server, at_ns, latency_ns);
         }
     }
 
     /// Applies the status that monitors or a registry have reported.
     pub(crate) fn merge_status(&mut self, report: &StatusReport) {
-        self.change(ServerId(report.server), |view| view.merge_status(report));
+        self.change(report.server, |view| view.merge_status(report));
     }
 
     /// Merges the load report of a response that arrived at `at_ns`, unless it is outdated or
     /// implausible. The request must no longer count as in flight.
     pub(crate) fn merge_response_report(&mut self, report: &ResponseReport, at_ns: Nanos) {
         if self.view.merge_response_report(report, at_ns) {
-            self.notify(ServerId(report.heartbeat.server));
+            self.notify(report.heartbeat.server);
         }
     }
 
     /// Overwrites a server's known state with its true state, regardless of versions. Only a view with
     /// perfect information does this.
     pub(crate) fn set_ground_truth(&mut self, heartbeat: &Heartbeat, is_up: bool) {
-        self.change(ServerId(heartbeat.server), |view| {
+        self.change(heartbeat.server, |view| {
             view.set_ground_truth(heartbeat, is_up);
         });
     }
