@@ -50,3 +50,20 @@ pub fn reference<T: Settings + Default>() -> Vec<KeyDoc> {
     }
     keys
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::STUDY_KEYS;
+
+    #[test]
+    fn the_listing_order_names_only_declared_keys() {
+        let declared = keys_of::<Scenario>();
+        for name in ORDER.split_whitespace() {
+            assert!(
+                declared.contains(&name) || STUDY_KEYS.contains(&name),
+                "{name}"
+            );
+        }
+    }
+}

@@ -428,3 +428,77 @@ impl Scenario {
         self.workload.closed_loop.is_some() || self.handling.has_advanced_features()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::base_scenario_with;
+
+    #[test]
+    fn the_request_timeout_follows_the_timeout_of_the_clients() {
+        for (keys, expected_s) in [
+            ("", Some(2)),
+            ("timeouts.attempt = '1s'", Some(2)),
+            ("timeouts.request = '3s'", Some(3)),
+            ("timeouts.request = 'off'", None),
+            ("timeouts.abort_on_close = false", None),
+            ("policy = { aws_alb.clients.timeout = '4s' }", Some(4)),
+        ] {
+            let scenario = base_scenario_with(&format!("clients.timeout = '2s'\n{keys}"));
+            let expected_ns = expected_s.map(|s| s * SECOND);
+            assert_eq!(scenario.handling.timeouts.request_ns, expected_ns, "{keys}");
+        }
+    }
+
+    #[test]
+    fn timeouts_are_retried_by_default_if_attempts_can_time_out() {
+        for (keys, expected) in [
+            ("retries.max = 1", false),
+            ("timeouts.attempt = '1s'", true),
+            ("timeouts.attempt = '1s'\nretries = { max = 1 }", true),
+            ("timeouts.attempt = '1s'\nretries.on = ['lost']", false),
+        ] {
+            let retried = base_scenario_with(keys).handling.retries.on;
+            assert_eq!(retried.contains(&FailureKind::TimedOut), expected, "{keys}");
+        }
+    }
+
+    #[test]
+    fn a_proxy_keeps_its_timeouts_without_retries() {
+        let handling = base_scenario_with("policy = 'haproxy'\nretries = 'off'").handling;
+        assert_eq!(handling.retries.max, 0);
+        assert_eq!(handling.timeouts.connect_ns, Some(5 * SECOND));
+        assert_eq!(handling.timeouts.attempt_ns, Some(50 * SECOND));
+    }
+
+    #[test]
+    fn each_table_decides_what_the_engine_stores_and_records() {
+        for (keys, stores_requests, records_wasted_work) in [
+            ("", false, false),
+            ("clients.timeout = '1s'", true, false),
+            ("clients.connections.per_balancer = 2", true, false),
+            ("clients.retries.max = 1", true, true),
+            ("timeouts.request = '1s'", true, false),
+            (
+                "timeouts.attempt = '1s'\nretries.on = ['refused', 'lost', 'failed', 'gateway_error', 'full']",
+                true,
+                true,
+            ),
+            ("timeouts.connect = '1s'", true, true),
+            ("timeouts.connects_in_pools = true", true, true),
+            ("timeouts.cancel = true", true, true),
+            ("retries.max = 1", true, false),
+            ("retries.avoid = 'tried'", true, true),
+            ("hedge.after = '1s'", true, true),
+            ("keepalive = false", true, false),
+        ] {
+            let scenario = base_scenario_with(keys);
+            assert_eq!(scenario.stores_requests(), stores_requests, "{keys}");
+            assert_eq!(
+                scenario.records_wasted_work(),
+                records_wasted_work,
+                "{keys}"
+            );
+        }
+    }
+}
