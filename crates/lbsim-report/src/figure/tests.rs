@@ -78,7 +78,11 @@ fn a_line_ends_in_its_last_value_and_its_errors() {
         ("3,b,331,1", "331 ms"),
         ("3,b,331,0.9", "331 ms, 10% errors"),
         ("3,b,,0", "no value, 100% errors"),
+        // The label describes the last point that has a value. Here, the point at 3 is missing, has a
+        // run without a p99, or has only a failed run.
         ("", "20 ms at 2"),
+        ("3,b,,1", "20 ms at 2"),
+        ("3,b,,", "20 ms at 2"),
     ] {
         let csv = format!(
             "x,policy,latency_ms_p99,success_rate 1,a,1,1 2,a,2,1 3,a,3,1 1,b,10,1 2,b,20,1 {last_run}"
