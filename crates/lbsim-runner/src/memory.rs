@@ -4,6 +4,7 @@
 
 use std::fs;
 
+use sim_core::metrics::memory::format_bytes;
 use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, System};
 
 /// A snapshot of the memory that is available to this process.
@@ -15,6 +16,8 @@ pub struct AvailableMemory {
     pub free_bytes: u64,
     /// The resident memory of this process.
     pub used_bytes: u64,
+    /// Whether `total_bytes` is half of `ulimit -v`, because that is the lowest limit.
+    is_half_of_ulimit: bool,
 }
 
 impl AvailableMemory {
@@ -42,11 +45,19 @@ impl AvailableMemory {
             memory.limit(group.total_memory, group.rss);
         }
         if let Some(limit) = read_proc_number("limits", "Max address space") {
-            // `ulimit -v` also counts memory that is reserved but unused. A vector reserves up to
-            // twice what it uses, so rely on only half of the limit.
-            memory.limit(limit / 2, memory.used_bytes);
+            memory.limit_address_space(limit);
         }
         Some(memory)
+    }
+
+    /// Formats `total_bytes` for an error. If that value is half of `ulimit -v`, the text says so, because
+    /// the user would not recognize the limit otherwise.
+    pub(crate) fn describe_total(&self) -> String {
+        let total = format_bytes(self.total_bytes);
+        if self.is_half_of_ulimit {
+            return format!("{total} (half of `ulimit -v`)");
+        }
+        total
     }
 
     /// Returns `None` if the total or the free memory is 0. That is what `sysinfo` returns for a value
@@ -59,7 +70,17 @@ impl AvailableMemory {
             total_bytes,
             free_bytes,
             used_bytes,
+            is_half_of_ulimit: false,
         })
+    }
+
+    /// Lowers the total and the free memory to fit a `ulimit -v` of `bytes`.
+    fn limit_address_space(&mut self, bytes: u64) {
+        let previous_bytes = self.total_bytes;
+        // `ulimit -v` also counts memory that is reserved but unused. A vector reserves up to
+        // twice what it uses, so rely on only half of the limit.
+        self.limit(bytes / 2, self.used_bytes);
+        self.is_half_of_ulimit = self.total_bytes < previous_bytes;
     }
 
     /// Lowers the total and the free memory to fit a limit of `bytes`, of which `used_bytes` are in
@@ -94,6 +115,15 @@ mod tests {
         assert_eq!(AvailableMemory::from_readings(0, 1, 1), None);
         assert_eq!(AvailableMemory::from_readings(1, 0, 1), None);
         assert!(AvailableMemory::from_readings(1, 1, 0).is_some());
+    }
+
+    #[test]
+    fn an_error_names_ulimit_only_if_that_is_the_lowest_limit() {
+        for (ulimit, expected) in [(14, "7 bytes (half of `ulimit -v`)"), (16, "8 bytes")] {
+            let mut memory = AvailableMemory::from_readings(8, 4, 1).expect("no zero");
+            memory.limit_address_space(ulimit);
+            assert_eq!(memory.describe_total(), expected);
+        }
     }
 
     #[test]

@@ -144,7 +144,7 @@ fn only_the_runs_of_a_point_that_is_too_large_for_the_memory_fail() {
     let runs = sandbox.table("out/runs.csv");
     let errors: Vec<&str> = runs.iter().map(|run| &*run["error"]).collect();
     assert_eq!(errors[..3], ["", "", ""]);
-    assert_contains(errors[3], &[advice]);
+    assert_contains(errors[3], &[advice, "293 MiB (half of `ulimit -v`)"]);
 }
 
 /// The results are printed before the files are written. Standard output is a socket whose buffer is
