@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Assembles in target/publish what .github/workflows/release.yml publishes, without publishing it: one
 # archive per platform in target/*/dist, with the program, licenses, man pages and completions, and
-# the directory that sim-cli/Dockerfile copies from. Wheels are in target/wheels.
+# the build context of the container image. Wheels are in target/wheels.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -24,11 +24,11 @@ rm -rf $dist
 mkdir -p $dist/pages/completions $dist/container
 cp -r target/man README.md $dist/pages
 cp sim-cli/LICENSE-* $dist/pages
-cp sim-cli/LICENSE-* $dist/container
+cp sim-cli/Dockerfile sim-cli/LICENSE-* $dist/container
 for shell in bash elvish fish powershell zsh; do
     target/debug/lbsim completions $shell > $dist/pages/completions/lbsim.$shell
 done
-version=${GITHUB_REF_NAME:-v$(target/debug/lbsim --version | cut -d' ' -f2)}
+version=v$(target/debug/lbsim --version | cut -d' ' -f2)
 for program in target/*-*/dist/lbsim target/*-*/dist/lbsim.exe; do
     [ -f "$program" ] || continue
     target=$(echo "$program" | cut -d/ -f2)

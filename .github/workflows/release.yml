@@ -1,6 +1,9 @@
 # A tag such as v0.1.0 publishes lbsim for Linux, macOS and Windows: a release here, wheels on PyPI, an image on ghcr.io, the
 # site on GitHub Pages.
 # CONTRIBUTING.md lists what the first release needs. `cargo xtask release` tries the steps, and publishes nothing.
+#
+# The jobs that compile can only read the repository, because the build script of any dependency gets the rights
+# of its job. The jobs that publish only upload artifacts. No job uses a cache, which another workflow could change.
 name: release
 on:
   push:
@@ -8,7 +11,16 @@ on:
 permissions:
   contents: read
 jobs:
+  tag:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95
+      - run: bash xtask/check_tag.sh "$GITHUB_REF_NAME"
   build:
+    needs: tag
     strategy:
       matrix:
         include:
@@ -23,7 +35,12 @@ jobs:
       LBSIM_COMMIT: ${{ github.sha }}
     steps:
       - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
       - uses: astral-sh/setup-uv@v6
+        with:
+          enable-cache: false
+      - run: rustup default 1.95
       - run: rustup target add ${{ matrix.target }}
       # The allocator of the static program is written in C.
       - if: ${{ endsWith(matrix.target, '-musl') }}
@@ -36,54 +53,48 @@ jobs:
         shell: bash
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.target }}
+          name: program-${{ matrix.target }}
           if-no-files-found: error
           path: |
             target/wheels/*.whl
             target/${{ matrix.target }}/dist/lbsim
             target/${{ matrix.target }}/dist/lbsim.exe
-  publish:
+  package:
     needs: build
     runs-on: ubuntu-latest
-    permissions:
-      contents: write
-      id-token: write
-      packages: write
-    env:
-      GH_TOKEN: ${{ github.token }}
     steps:
       - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
       - uses: astral-sh/setup-uv@v6
+        with:
+          enable-cache: false
+      - run: rustup default 1.95
       - uses: actions/download-artifact@v4
         with:
+          pattern: program-*
           merge-multiple: true
           path: target
       - run: cargo xtask release
-      - name: image
-        run: |
-          image=ghcr.io/${GITHUB_REPOSITORY,,}
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
-          docker buildx create --use
-          docker buildx build --push --platform linux/amd64,linux/arm64 --file sim-cli/Dockerfile \
-            --tag "$image:$GITHUB_REF_NAME" --tag "$image:latest" target/publish/container
-      - uses: pypa/gh-action-pypi-publish@release/v1
+      - uses: actions/upload-artifact@v4
         with:
-          packages-dir: target/wheels
-          skip-existing: true
-      - run: gh release create "$GITHUB_REF_NAME" --generate-notes target/publish/lbsim-* target/publish/SHA256SUMS
+          name: release
+          if-no-files-found: error
+          path: |
+            target/publish
+            target/wheels
   # The repository has to publish its pages from this workflow: Settings, Pages, Source.
   site:
-    needs: publish
+    needs: tag
     runs-on: ubuntu-latest
     permissions:
       contents: read
-      id-token: write
-      pages: write
-    environment:
-      name: github-pages
-      url: ${{ steps.deployment.outputs.page_url }}
+      pages: read
     steps:
       - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95
       - id: pages
         uses: actions/configure-pages@v5
       - run: cargo xtask site
@@ -92,5 +103,43 @@ jobs:
       - uses: actions/upload-pages-artifact@v3
         with:
           path: target/site
+  publish:
+    needs: [package, site]
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+      id-token: write
+      packages: write
+    env:
+      GH_REPO: ${{ github.repository }}
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: target
+      - name: image
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY,,}
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          docker buildx create --use
+          docker buildx build --push --platform linux/amd64,linux/arm64 \
+            --tag "$image:$GITHUB_REF_NAME" --tag "$image:latest" target/publish/container
+      - uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          packages-dir: target/wheels
+          skip-existing: true
+      - run: gh release create "$GITHUB_REF_NAME" --generate-notes target/publish/lbsim-* target/publish/SHA256SUMS
+  # The environment has to allow the tags: Settings, Environments, github-pages.
+  publish-site:
+    needs: publish
+    runs-on: ubuntu-latest
+    permissions:
+      id-token: write
+      pages: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deployment.outputs.page_url }}
+    steps:
       - id: deployment
         uses: actions/deploy-pages@v4
