@@ -355,49 +355,134 @@ mod tests {
         assert_eq!(heap.pick(|_| 1.0, |_| false), None);
     }
 
+    /// A change of the servers. A position beyond the last server wraps around.
+    #[derive(Clone, Copy, Debug)]
+    enum Change {
+        SetWeight {
+            position: usize,
+            weight: f64,
+        },
+        ToggleEligibility {
+            position: usize,
+        },
+        /// Only this server and every 19th from there stay eligible, so that most turns are skipped.
+        LeaveFewEligible {
+            position: usize,
+        },
+    }
+
+    fn any_weight() -> impl Strategy<Value = f64> {
+        prop_oneof![Just(1.0), Just(2.0), Just(5.0), Just(0.3)]
+    }
+
+    fn any_change() -> impl Strategy<Value = Change> {
+        (0_usize..40, 0.1_f64..9.0, 0_u32..3).prop_map(|(position, weight, choice)| match choice {
+            0 => Change::SetWeight { position, weight },
+            1 => Change::ToggleEligibility { position },
+            _ => Change::LeaveFewEligible { position },
+        })
+    }
+
+    /// A server in the [`Model`].
+    struct ModelServer {
+        weight: f64,
+        is_eligible: bool,
+        deadline: f64,
+        /// Breaks ties between deadlines in favor of the one that was set first.
+        sequence: usize,
+    }
+
+    /// The scheduler's rule, with an unsorted list.
+    struct Model {
+        servers: Vec<ModelServer>,
+        now: f64,
+        next_sequence: usize,
+    }
+
+    impl Model {
+        fn new(weights: &[f64]) -> Self {
+            let server = |(sequence, &weight): (usize, &f64)| ModelServer {
+                weight,
+                is_eligible: true,
+                deadline: 1.0 / weight,
+                sequence,
+            };
+            Self {
+                servers: weights.iter().enumerate().map(server).collect(),
+                now: 0.0,
+                next_sequence: weights.len(),
+            }
+        }
+
+        fn apply(&mut self, change: Change) {
+            let count = self.servers.len();
+            match change {
+                Change::SetWeight { position, weight } => {
+                    self.servers[position % count].weight = weight;
+                }
+                Change::ToggleEligibility { position } => {
+                    self.servers[position % count].is_eligible ^= true;
+                }
+                Change::LeaveFewEligible { position } => {
+                    for (index, server) in self.servers.iter_mut().enumerate() {
+                        server.is_eligible = index % 19 == position % 19;
+                    }
+                }
+            }
+        }
+
+        /// Gives turns to the servers until one is eligible. The last turn considers only eligible servers.
+        fn pick(&mut self) -> Option<u32> {
+            for turn in 0..=MAX_RANDOM_DRAWS {
+                let (position, server) = (0..)
+                    .zip(&mut self.servers)
+                    .filter(|(_, server)| turn < MAX_RANDOM_DRAWS || server.is_eligible)
+                    .min_by(|(_, a), (_, b)| {
+                        a.deadline
+                            .total_cmp(&b.deadline)
+                            .then(a.sequence.cmp(&b.sequence))
+                    })?;
+
+                self.now = self.now.max(server.deadline);
+                server.deadline = self.now + 1.0 / server.weight;
+                server.sequence = self.next_sequence;
+                self.next_sequence += 1;
+                if server.is_eligible {
+                    return Some(position);
+                }
+            }
+            None
+        }
+    }
+
+    /// Applies the changes, and compares some selections of the scheduler and the model after each.
+    fn compare_with_model(weights: &[f64], changes: Vec<Change>) {
+        let mut edf = Edf::new(weights, 0);
+        let mut model = Model::new(weights);
+        for change in changes {
+            model.apply(change);
+            for _ in 0..7 {
+                let expected = model.pick();
+                let server = |position: u32| &model.servers[position as usize];
+                let picked = edf.pick(
+                    |position| server(position).weight,
+                    |position| server(position).is_eligible,
+                );
+                assert_eq!(picked, expected);
+            }
+        }
+    }
+
     proptest! {
         /// Compares with an unsorted list while weights change and servers, often many, become
         /// ineligible.
         #[test]
         #[cfg_attr(unoptimized, ignore = "slow")]
         fn the_earliest_deadline_is_selected(
-            mut weights in proptest::collection::vec(
-                prop_oneof![Just(1.0), Just(2.0), Just(5.0), Just(0.3)], 1..40),
-            changes in proptest::collection::vec((0_usize..40, 0.1_f64..9.0, 0_u32..3), 1..60),
+            weights in proptest::collection::vec(any_weight(), 1..40),
+            changes in proptest::collection::vec(any_change(), 1..60),
         ) {
-            let mut edf = Edf::new(&weights, 0);
-            // Each entry is a deadline, a sequence number and a server.
-            let turn = |(server, weight): (usize, &f64)| (1.0 / weight, server, server);
-            let mut list: Vec<_> = weights.iter().enumerate().map(turn).collect();
-            let n = weights.len();
-            let mut now = 0.0;
-            let mut entries = n;
-            let mut up = vec![true; n];
-            for (server, weight, kind) in changes {
-                match kind {
-                    0 => weights[server % n] = weight,
-                    1 => up[server % n] ^= true,
-                    _ => up.iter_mut().enumerate().for_each(|(i, up)| *up = i % 19 == server % 19),
-                }
-                for _ in 0..7 {
-                    let mut expected = None;
-                    for turn in 0..=MAX_RANDOM_DRAWS {
-                        let may = |next: &(f64, usize, usize)| turn < MAX_RANDOM_DRAWS || up[next.2];
-                        let next = list.iter().copied().filter(may);
-                        let next = next.min_by(|a, b| a.partial_cmp(b).expect("numbers"));
-                        let Some((deadline, _, server)) = next else { break };
-                        now = f64::max(now, deadline);
-                        list[server] = (now + 1.0 / weights[server], entries, server);
-                        entries += 1;
-                        if up[server] {
-                            expected = Some(server as u32);
-                            break;
-                        }
-                    }
-                    let picked = edf.pick(|s| weights[s as usize], |s| up[s as usize]);
-                    prop_assert_eq!(picked, expected);
-                }
-            }
+            compare_with_model(&weights, changes);
         }
     }
 
