@@ -48,7 +48,7 @@ fn finished_cases_are_not_measured_again() {
         fs::read_to_string(&file).expect("readable")
     };
     let text = run_and_read(single_case);
-    let marked = text.replace("accounted,RX,1.0,", "accounted,RX,0.999999999,");
+    let marked = text.replace("accounted,exact,1.0,", "accounted,exact,0.999999999,");
     assert_ne!(text, marked);
     fs::write(&file, &marked).expect("written");
     assert_eq!(run_and_read(single_case), marked);
