@@ -95,7 +95,7 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
         let tables = table_names().join(", ");
         return Err(UserError::new(format!("--only {only} matches no case"))
             .with_help(format!(
-                "the groups are {tables}, {}. --quick has only some cases of each",
+                "the groups are {tables}, {}. --quick has only some of their cases",
                 coverage::GROUP
             ))
             .into());

@@ -361,4 +361,12 @@ mod tests {
         }
         assert_eq!(super::cases(true, None).len(), TABLES.quick.len());
     }
+
+    #[test]
+    fn quick_has_a_case_of_each_table_but_the_two_slowest() {
+        let quick = cases(true, None);
+        let mut left_out = table_names();
+        left_out.retain(|name| quick.iter().all(|case| case.table != *name));
+        assert_eq!(left_out, ["stale_polls", "gossip_clocks"]);
+    }
 }
