@@ -12,9 +12,9 @@ import numpy as np
 from numerics import NEGLIGIBLE
 from scipy import stats
 
-# The mode, the fanout and the number of nodes of each cluster, and its rounds in `gossip_spread`. These leave out the
-# rounds in which the probability that all nodes are informed is too close to 0 or 1 to measure (within 0.002). Only the
-# first rounds remain, in which that probability is negligible.
+# The mode, the fanout and the number of nodes of each cluster, and its rounds in `gossip_spread`. A round is listed if
+# the probability that all nodes are informed lies between 0.002 and 0.998, where a simulation can measure it. The
+# earliest rounds are listed too, for their fraction of informed nodes.
 ROUNDS_BY_CLUSTER = {
     ("push", 1, 2): [1],
     ("pull", 1, 2): [1],

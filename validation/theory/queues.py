@@ -151,7 +151,8 @@ def tabulate_processor_sharing():
 
 
 def solve_lifo(load):
-    """The newest request is served next. Compared with FIFO, the mean square of the wait grows by 1 / (1 - load)."""
+    """The newest request is served next (Kleinrock 1976, section 3.4)."""
+    # The mean wait is that of FIFO, but its mean square is larger by the factor 1 / (1 - load).
     mean_wait = load / (1 - load)
     mean_square_wait = 2 * load / (1 - load) ** 3
     wait_variance = mean_square_wait - mean_wait**2
