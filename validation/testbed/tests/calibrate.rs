@@ -3,6 +3,7 @@
 //!
 //! The tests of `lbsim-validation` make the same comparisons with lbsim.
 
+use std::iter;
 use std::net::SocketAddrV4;
 
 use lbsim_testbed::{Program, Proxy, Trial, TrialResult, Upstream};
@@ -37,13 +38,29 @@ fn is_selected(name: &str, cell: &Value) -> bool {
 /// Returns the process of a cell that listens on `address` and forwards to `servers`.
 fn configure(cell: Cell<'_>, address: SocketAddrV4, servers: &[Upstream]) -> Proxy {
     let mut merged = Table::new();
-    for layer in find_usual(cell.file, cell.settings)
-        .into_iter()
-        .chain([cell.settings])
-    {
-        merged.extend(layer.as_table().expect("a table").clone());
+    if let Some(usual) = find_usual(cell.file, cell.settings) {
+        merged.extend(usual.as_table().expect("a table").clone());
     }
+    merged.extend(cell.settings.as_table().expect("a table").clone());
+
     find_program(cell.settings).configure(&merged, address, servers)
+}
+
+/// Runs a cell once on the real proxy.
+fn run_trial(cell: Cell<'_>, scenario: &Scenario, trace: &[TraceRecord]) -> TrialResult {
+    let mut weights = Vec::new();
+    for group in &scenario.servers {
+        weights.extend(iter::repeat_n(group.weight, group.count as usize));
+    }
+
+    let launch = |address, server_addresses: &[SocketAddrV4]| {
+        let servers: Vec<Upstream> = iter::zip(server_addresses, &weights)
+            .map(|(&address, &weight)| Upstream { address, weight })
+            .collect();
+        configure(cell, address, &servers)
+    };
+    let trial = Trial::new(scenario, trace, Box::new(launch));
+    lbsim_testbed::run(&[trial]).expect(cell.label).remove(0)
 }
 
 /// Runs a cell once on the real proxy, prints the metrics as a CSV row, and returns them. A metric
@@ -54,37 +71,35 @@ fn measure(
     trace: &[TraceRecord],
     metrics: &[&str],
 ) -> Vec<f64> {
-    let label = cell.label;
     let program = find_program(cell.settings);
     let is_distorted = |name: &&str| name.starts_with("latency") && program.adds_latency;
     if metrics.iter().all(is_distorted) {
-        println!("{label}: latencies cannot be measured");
+        println!("{}: latencies cannot be measured", cell.label);
         return vec![f64::NAN; metrics.len()];
     }
+
     let mut scenario = scenario.clone();
     // The scenario models each thread of the proxy as a load balancer, but only one process runs.
     if cell.settings.get("threads").is_some() {
         scenario.nodes.count = 1;
     }
-    let launch = |address, addresses: &[SocketAddrV4]| {
-        let groups = scenario.servers.iter();
-        let weights = groups.flat_map(|group| (0..group.count).map(|_| group.weight));
-        let servers: Vec<Upstream> = std::iter::zip(addresses, weights)
-            .map(|(&address, weight)| Upstream { address, weight })
-            .collect();
-        configure(cell, address, &servers)
-    };
-    let trial = Trial::new(&scenario, trace, Box::new(launch));
-    let run = lbsim_testbed::run(&[trial]).expect(label).remove(0);
+    let run = run_trial(cell, &scenario, trace);
+
     let params = RunParams::new(&scenario, 0);
-    let compute = |name: &&str| {
+    let mut values = Vec::new();
+    for name in metrics {
         if is_distorted(name) {
-            f64::NAN
+            values.push(f64::NAN);
         } else {
-            metric(name, &run, program, &params)
+            values.push(compute_metric(name, &run, program, &params));
         }
-    };
-    let values: Vec<f64> = metrics.iter().map(compute).collect();
+    }
+
+    print_row(cell.label, &values, program, &run);
+    values
+}
+
+fn print_row(label: &str, values: &[f64], program: &Program, run: &TrialResult) {
     let round = |value: &f64| ((value * 1e3).round() / 1e3).to_string();
     let row: Vec<String> = values.iter().map(round).collect();
     println!(
@@ -94,17 +109,19 @@ fn measure(
         program.query_version().expect(label),
         run.send_lag_p99_ms()
     );
-    values
 }
 
-/// Computes a metric of a real run, as lbsim or the calibration files define it.
-fn metric(name: &str, run: &TrialResult, program: &Program, params: &RunParams) -> f64 {
+/// Computes a metric of a real run, as lbsim or the recordings define it.
+fn compute_metric(name: &str, run: &TrialResult, program: &Program, params: &RunParams) -> f64 {
     let ms = |ns: Nanos| ns as f64 / MILLISECOND as f64;
     let count = |outcome| run.counts.count(outcome) as f64;
+    let attempts_per_request = run.served as f64 / run.counts.arrived as f64;
+    let is_crash = |change| matches!(change, ServerChange::Crash(_));
+    let is_recovery = |change| change == ServerChange::Recover;
+
     if let Some(percent) = name.strip_prefix("latency_ms_p") {
-        return ms(
-            run.latencies_ns[run.latencies_ns.len() * percent.parse::<usize>().expect(name) / 100]
-        );
+        let percent: usize = percent.parse().expect(name);
+        return ms(run.latencies_ns[run.latencies_ns.len() * percent / 100]);
     }
     match name {
         "latency_ms_mean" => ms(run.latencies_ns.iter().sum()) / run.latencies_ns.len() as f64,
@@ -113,32 +130,33 @@ fn metric(name: &str, run: &TrialResult, program: &Program, params: &RunParams) 
         "timed_out" => count(RequestOutcome::TimedOut),
         "error_responses" => count(RequestOutcome::Failed),
         "failed_percent" => 100.0 * run.counts.error_rate(),
-        "requests" => run.served as f64 / run.counts.arrived as f64,
-        "extra_percent" => 100.0 * (run.served as f64 / run.counts.arrived as f64 - 1.0),
+        "extra_percent" => 100.0 * (attempts_per_request - 1.0),
         "duplicate_percent" => 100.0 * run.duplicates as f64 / run.counts.arrived as f64,
-        "retries_total" => run
-            .log
-            .iter()
-            .filter_map(|(_, line)| retries(line))
-            .sum::<usize>() as f64,
-        "detection_ms_p99" => ms(detection_time_ns(run, &program.out, params, |change| {
-            matches!(change, ServerChange::Crash(_))
-        })),
-        "discovery_ms_max" => ms(detection_time_ns(run, &program.back, params, |change| {
-            change == ServerChange::Recover
-        })),
+        "retries_total" => {
+            let retries = run.log.iter().filter_map(|(_, line)| parse_retries(line));
+            retries.sum::<usize>() as f64
+        }
+        "detection_ms_p99" => ms(detection_time_ns(run, &program.out, params, is_crash)),
+        "discovery_ms_max" => ms(detection_time_ns(run, &program.back, params, is_recovery)),
         _ => panic!("{name} cannot be measured"),
     }
 }
 
 /// Returns the number of retries of a request from its log line in HAProxy, Envoy or NGINX.
-fn retries(line: &str) -> Option<usize> {
+fn parse_retries(line: &str) -> Option<usize> {
     match line.split_once(' ')? {
         ("retries", count) => count.parse().ok(),
         ("attempts", count) => count.parse::<usize>().ok()?.checked_sub(1),
         ("tried", servers) => Some(servers.matches(',').count()),
         _ => None,
     }
+}
+
+/// Returns the ID of the server whose address is in a log line. Server 0 has the address 127.77.0.1.
+fn parse_server(line: &str) -> Option<u32> {
+    let (_, rest) = line.split_once("127.77.0.")?;
+    let digits = rest.split(|c: char| !c.is_ascii_digit()).next()?;
+    digits.parse::<u32>().ok()?.checked_sub(1)
 }
 
 /// Returns the longest time that the proxy took to notice a selected change of a server. A change
@@ -149,35 +167,31 @@ fn detection_time_ns(
     params: &RunParams,
     is_selected: fn(ServerChange) -> bool,
 ) -> Nanos {
-    let lines = run
-        .log
-        .iter()
-        .filter(|(_, line)| words.iter().any(|word| line.contains(word)));
-    let notices = lines.filter_map(|(at_ns, line)| {
-        let (_, rest) = line.split_once("127.77.0.")?;
-        let number: u32 = rest
-            .split(|c: char| !c.is_ascii_digit())
-            .next()?
-            .parse()
-            .ok()?;
-        Some((number - 1, *at_ns))
-    });
-    let notices: Vec<(u32, Nanos)> = notices.collect();
-    let changes = params
-        .fault_schedule
-        .servers
-        .iter()
-        .filter(|event| is_selected(event.change));
-    let changes = changes.flat_map(|event| {
-        (event.first..event.end).map(|id| (id, event.quantum * params.context.ticks.quantum_ns))
-    });
-    let after = |(id, at_ns)| {
-        notices
-            .iter()
-            .filter(|(server, _)| *server == id)
-            .find_map(|(_, logged_ns)| logged_ns.checked_sub(at_ns))
-    };
-    changes.filter_map(after).max().unwrap_or(0)
+    let mut notices = Vec::new();
+    for (logged_ns, line) in &run.log {
+        if words.iter().any(|word| line.contains(word))
+            && let Some(server) = parse_server(line)
+        {
+            notices.push((server, *logged_ns));
+        }
+    }
+
+    let mut longest_ns = 0;
+    for event in &params.fault_schedule.servers {
+        if !is_selected(event.change) {
+            continue;
+        }
+        let changed_ns = event.quantum * params.context.ticks.quantum_ns;
+        for server in event.first..event.end {
+            let first_notice = notices
+                .iter()
+                .find(|(noticed, logged_ns)| *noticed == server && *logged_ns >= changed_ns);
+            if let Some((_, logged_ns)) = first_notice {
+                longest_ns = longest_ns.max(logged_ns - changed_ns);
+            }
+        }
+    }
+    longest_ns
 }
 
 #[test]
