@@ -1,6 +1,5 @@
 // Runs lbsim as WebAssembly on the static website. `engine()` takes the place of `fetch()`, and
-// its responses are byte-identical to those of `lbsim ui`. `animation.js` and `xz.js` must be
-// loaded first.
+// its responses are byte-identical to those of `lbsim ui`. It needs `stream.js` and `xz.js`.
 'use strict';
 
 const engine = (() => {

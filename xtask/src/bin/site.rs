@@ -38,9 +38,12 @@ const PAGE_EXTENSIONS: [&str; 2] = ["md", "ipynb"];
 const DOCS: &str = "docs";
 /// The table of contents, in mdBook's format. It becomes the sidebar of every page.
 const SUMMARY: &str = "docs/SUMMARY.md";
+/// The directory of the animation player.
+const PLAYER: &str = "crates/lbsim-report/src/html/player";
 const PAGE_TEMPLATE: &str = include_str!("../../site/document.html");
-/// Script tags that load the WebAssembly engine, followed by the page's own script tag.
-const ENGINE_SCRIPTS: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"state.js\">";
+/// Script tags that load the WebAssembly engine, followed by the tag of the script that calls it.
+const ENGINE_SCRIPTS: &str =
+    "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"api.js\">";
 /// A content security policy that allows loading from the site itself and compiling WebAssembly.
 const SECURITY_POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
      connect-src 'self' data:; img-src 'self' data:; style-src 'self'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'\">\n\
@@ -91,16 +94,22 @@ fn main() -> Result<()> {
 
 /// Copies the style sheets and scripts to the top level of the site.
 fn copy_assets(root: &Path, site: &Path) -> Result<()> {
-    let folders = [
-        "crates/lbsim-report/src/html/player",
-        "crates/lbsim-web/src/assets",
-        "xtask/site",
-    ];
+    let folders = [PLAYER, "crates/lbsim-web/src/assets", "xtask/site"];
     for path in files(root, &folders, ["css", "js"])? {
         let name = path.file_name().expect("a file");
         fs::copy(root.join(&path), site.join(name))?;
     }
     Ok(())
+}
+
+/// Returns a tag for each script of the animation player, for use in [`PAGE_TEMPLATE`].
+fn link_player(root: &Path) -> Result<String> {
+    let mut tags = Vec::new();
+    for path in files(root, &[PLAYER], ["js"])? {
+        let name = path.file_name().expect("a file").display();
+        tags.push(format!("<script src=\"{{{{root}}}}{name}\"></script>"));
+    }
+    Ok(tags.join("\n"))
 }
 
 /// Writes the page of the web UI, with the scripts that run the engine in the browser.
@@ -110,7 +119,7 @@ fn write_index(root: &Path, site: &Path) -> Result<()> {
     let head = LINK_PREVIEW.replace("ADDRESS", &site_url.unwrap_or_default()) + SECURITY_POLICY;
 
     let page = fs::read_to_string(root.join("crates/lbsim-web/src/assets/page.html"))?
-        .replace("<script src=\"state.js\">", ENGINE_SCRIPTS)
+        .replace("<script src=\"api.js\">", ENGINE_SCRIPTS)
         .replace("<title>", &head);
     fs::write(site.join("index.html"), page)?;
     Ok(())
@@ -179,10 +188,10 @@ fn run(folder: &Path, command: &str) -> Result<()> {
 }
 
 /// Returns the files in `folders` that have one of `extensions` and are not hidden, relative to `root`.
-fn files(
+fn files<const N: usize>(
     root: &Path,
     folders: &[impl AsRef<Path>],
-    extensions: [&str; 2],
+    extensions: [&str; N],
 ) -> Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for folder in folders {
@@ -235,6 +244,7 @@ impl Pages<'_> {
 
     fn write(&self) -> Result<()> {
         let summary = fs::read_to_string(self.root.join(SUMMARY))?;
+        let template = PAGE_TEMPLATE.replace("{{player_scripts}}", &link_player(self.root)?);
         for path in &self.paths {
             let text = fs::read_to_string(self.root.join(path))?;
             let body = if path.extension() == Some("ipynb".as_ref()) {
@@ -242,13 +252,12 @@ impl Pages<'_> {
             } else {
                 self.body(path, &text)?
             };
-            let title = title(&body);
-            let up = root_url(path);
-            let document = PAGE_TEMPLATE
-                .replace("UP", &up)
-                .replace("SIDEBAR", &self.sidebar(&summary, path)?)
-                .replace("TITLE", &title)
-                .replace("BODY", &body);
+            // The body comes last, because its text can look like a placeholder.
+            let document = template
+                .replace("{{root}}", &root_url(path))
+                .replace("{{sidebar}}", &self.sidebar(&summary, path)?)
+                .replace("{{title}}", &title(&body))
+                .replace("{{body}}", &body);
             let file = self.site.join(page_path(path));
             fs::create_dir_all(file.parent().expect("a folder"))?;
             fs::write(file, document)?;

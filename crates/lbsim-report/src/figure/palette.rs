@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn the_animations_have_the_same_colors() {
-        let script = include_str!("../html/player/animation.js");
+        let script = include_str!("../html/player/data.js");
         let styles = include_str!("../html/player/animation.css");
         let readme = include_str!("../../../../docs/figures/herding.svg");
         for (policy, color) in PALETTE

@@ -1,6 +1,8 @@
 //! Makes an HTML document self-contained: inlines its style sheets and scripts, and computes a
 //! content security policy that allows nothing else to load.
 
+use std::path::Path;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
@@ -13,29 +15,35 @@ pub struct Asset {
     pub content: &'static str,
 }
 
+/// Embeds the named files of the directory `player` as an array of [`Asset`].
+macro_rules! player_assets {
+    ($($name:literal),* $(,)?) => {
+        [$(Asset { name: $name, content: include_str!(concat!("player/", $name)) }),*]
+    };
+}
+
 /// The animation player, which both HTML reports and the interactive page use.
-pub const PLAYER_ASSETS: [Asset; 5] = [
-    Asset {
-        name: "animation.css",
-        content: include_str!("player/animation.css"),
-    },
-    Asset {
-        name: "picture.js",
-        content: include_str!("player/picture.js"),
-    },
-    Asset {
-        name: "cluster.js",
-        content: include_str!("player/cluster.js"),
-    },
-    Asset {
-        name: "timeline.js",
-        content: include_str!("player/timeline.js"),
-    },
-    Asset {
-        name: "animation.js",
-        content: include_str!("player/animation.js"),
-    },
+pub const PLAYER_ASSETS: &[Asset] = &player_assets![
+    "animation.css",
+    "cluster.js",
+    "data.js",
+    "describe.js",
+    "faults.js",
+    "format.js",
+    "pen.js",
+    "player.js",
+    "servers.js",
+    "stream.js",
+    "timeline.js",
 ];
+
+/// Returns the file names of the player's scripts.
+pub(super) fn list_player_scripts() -> Vec<&'static str> {
+    let names = PLAYER_ASSETS.iter().map(|asset| asset.name);
+    names
+        .filter(|name| Path::new(name).extension() == Some("js".as_ref()))
+        .collect()
+}
 
 /// Replaces each `<link>` or `<script src>` element that refers to one of `assets` with an inline
 /// element that holds the asset's content.
@@ -88,7 +96,7 @@ mod tests {
 
     #[test]
     fn the_player_has_a_label_for_each_kind_of_fault() {
-        let script = include_str!("player/picture.js");
+        let script = include_str!("player/faults.js");
         for kind in sim_core::config::FaultKind::WORDS {
             assert!(script.contains(&format!("{kind}: '")), "{kind}");
         }

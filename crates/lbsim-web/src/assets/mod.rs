@@ -17,7 +17,10 @@ const PAGE: &str = include_str!("page.html");
 
 const PAGE_ASSETS: &[Asset] = &assets![
     "page.css",
-    "state.js",
+    "dom.js",
+    "api.js",
+    "changes.js",
+    "export.js",
     "run.js",
     "controls.js",
     "picker.js",
@@ -28,7 +31,7 @@ const PAGE_ASSETS: &[Asset] = &assets![
 
 /// Returns the page as one document, with all its style sheets and scripts inlined.
 pub fn page() -> String {
-    inline_assets(&inline_assets(PAGE, &PLAYER_ASSETS), PAGE_ASSETS)
+    inline_assets(&inline_assets(PAGE, PLAYER_ASSETS), PAGE_ASSETS)
 }
 
 /// Returns the `Content-Security-Policy` header for the document that [`page`] returned.

@@ -1,5 +1,4 @@
-// Draws the load balancers of one side: the nodes, their messages, and the view of one node. The
-// names `index`, `i` and `k` are those of `picture.js`.
+// Draws the load balancers of one side: the nodes, their messages, and the view of one node.
 //
 // Every mark is a message that the simulation recorded. Only its time in transit is stretched: a
 // real one takes about a millisecond, which is too short to see.
@@ -33,16 +32,6 @@ const MAX_DELAY_S = 5;
 /** More messages of one kind get fainter or smaller, so that the others stay visible. */
 const MAX_BOLD_MESSAGES = 12;
 const MAX_BOLD_FAILURES = 60;
-/** SVG paths that fit into a square from -5 to 5. The legend uses them too. */
-const SHAPES = {
-  dot: 'M-3 0a3 3 0 106 0a3 3 0 10-6 0',
-  cross: 'M-5-3.3L-3.3-5L0-1.7L3.3-5L5-3.3L1.7 0L5 3.3L3.3 5L0 1.7L-3.3 5L-5 3.3L-1.7 0z',
-  heart: 'M0 4.5C-8-1-3.5-7.2 0-2.6C3.5-7.2 8-1 0 4.5z',
-  ring: 'M-4.5 0a4.5 4.5 0 109 0a4.5 4.5 0 10-9 0M-2.6 0a2.6 2.6 0 115.2 0a2.6 2.6 0 11-5.2 0',
-  diamond: 'M0-4.5L4.5 0L0 4.5L-4.5 0z',
-  alert: 'M0-5L5.5 4.5H-5.5zM-.7-1.6V1.4H.7V-1.6zM-.7 2.2V3.6H.7V2.2z',
-  square: 'M-4-4h8v8h-8z',
-};
 
 const nodeName = node => `LB\u00a0${node}`;
 

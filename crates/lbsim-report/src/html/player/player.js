@@ -1,17 +1,14 @@
 // Plays an animation of a simulation. It shows policies side by side on the same requests.
 //
 // The player needs only the files of this directory. The interactive page, HTML reports and the
-// documentation all use it. `lbsim_web::animation` defines and writes the stream format.
+// documentation all use it. Its scripts share one global scope, and can be loaded in any order.
+//
+// An animation has one side per policy. In all of these scripts, `index` is the number of a side,
+// `i` of a frame and `k` of a server.
 'use strict';
 
-/** The bytes `{"er` as a little-endian number. They start an error that replaces a frame. */
-const ERROR_PREFIX = 0x7265227b;
-/** The number of requests in flight is roughly Poisson distributed. This many deviations are rare. */
-const SIGNIFICANT_DEVIATIONS = 3;
 /** Above this number of servers, a side is drawn once per frame instead of at every screen refresh. */
 const MAX_SMOOTH_SERVERS = 5000;
-/** The most crosses that rise from one node for the failed requests of one frame. */
-const MAX_FAILURE_MARKS = 8;
 /** The height of a row of fault labels below the timeline in rem, and the most rows with full labels. */
 const LANE_HEIGHT = 1.5;
 const MAX_LANES = 8;
@@ -20,17 +17,7 @@ const MIN_FONT_SIZE = 10;
 const SPEEDS = [0.1, 0.5, 1, 2, 10];
 const PLAY_ICON = 'M4 2l10 6-10 6z';
 const PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
-/** The names of the sides' colors in `animation.css`. */
-const HUES = [...'abcdef'];
-/** The policies that have the same color in every figure. */
-const POLICY_HUES = new Map([
-  ['lowest_latency', 'a'],
-  ['adaptive', 'b'],
-  ['two_choices', 'c'],
-  ['least_connections', 'd'],
-  ['round_robin', 'e'],
-  ['random', 'f'],
-]);
+/** The names of the colors in `animation.css`, apart from those of the sides. */
 const COLORS = [
   'page',
   'ink',
@@ -43,8 +30,8 @@ const COLORS = [
   'red-pale',
   'control',
   'control-pale',
-  ...HUES.flatMap(hue => [hue, `${hue}-text`, `${hue}-pale`]),
 ];
+
 const PLAYER_HTML = `
   <p class="sentence">Simulating…</p>
   <div class="sides"></div>
@@ -64,6 +51,7 @@ const PLAYER_HTML = `
     <div class="plot"><input type="range" min="0" aria-label="Simulated time"><div class="events"></div></div>
   </div>
   <p class="hidden" aria-live="polite"></p>`;
+
 const SIDE_HTML = `
   <header><h2></h2><p><span></span> <strong></strong></p></header>
   <div class="fleet"><canvas role="img"></canvas><div class="nodes"></div></div>
@@ -99,327 +87,6 @@ function playAnimation(element, source, options = {}) {
     .catch(fail);
   return player;
 }
-
-/** Returns a stream of the bytes in a Base64-encoded gzip file. */
-function decompressBase64(text) {
-  const bytes = Uint8Array.from(atob(text), letter => letter.charCodeAt(0));
-  return new Blob([bytes]).stream().pipeThrough(new DecompressionStream('gzip'));
-}
-
-// ---- Data ---------------------------------------------------------------------------------------
-
-/**
- * Reads lines and fixed numbers of bytes from a stream or from bytes. Reads are short at the end.
- */
-class StreamReader {
-  constructor(source) {
-    this.stream = (
-      source instanceof ReadableStream ? source : new Blob([source]).stream()
-    ).getReader();
-    this.pending = new Uint8Array(0);
-  }
-
-  async readMore() {
-    const { done, value } = await this.stream.read();
-    if (done) return false;
-    const joined = new Uint8Array(this.pending.length + value.length);
-    joined.set(this.pending);
-    joined.set(value, this.pending.length);
-    this.pending = joined;
-    return true;
-  }
-
-  take(count) {
-    const taken = this.pending.slice(0, count);
-    this.pending = this.pending.subarray(count);
-    return taken;
-  }
-
-  async bytes(count) {
-    while (this.pending.length < count && (await this.readMore()));
-    return this.take(count);
-  }
-
-  async line() {
-    while (!this.pending.includes(10) && (await this.readMore()));
-    return new TextDecoder().decode(this.take(this.pending.indexOf(10) + 1 || this.pending.length));
-  }
-
-  /** Reads one record. Returns `null` if the stream ends or has an error instead. */
-  async frame() {
-    while (this.pending.length < 4 && (await this.readMore()));
-    if (this.pending.length < 4) return null;
-    const size = new DataView(this.pending.buffer, this.pending.byteOffset).getUint32(0, true);
-    if (size === ERROR_PREFIX) return null;
-    const bytes = await this.bytes(4 + size);
-    return bytes.length === 4 + size ? bytes : null;
-  }
-}
-
-/**
- * Decodes the record of a frame. Views and messages are decoded when they are drawn, which keeps a
- * long animation small.
- */
-function decodeFrame(bytes, { servers, view_stride }) {
-  const data = new DataView(bytes.buffer);
-  const [u16, u32] = [at => data.getUint16(at, true), at => data.getUint32(at, true)];
-  const [p50, p99] = [4, 8].map(at => data.getFloat32(at, true));
-  const [failed, ended, arrived, held, attemptsPerMessage] = [12, 16, 20, 24, 28].map(u32);
-  const open = new Uint16Array(servers).map((_, k) => u16(33 + 5 * k));
-  const queued = new Uint16Array(servers).map((_, k) => u16(35 + 5 * k));
-  const state = new Uint8Array(servers).map((_, k) => bytes[37 + 5 * k]);
-  const nodesStart = 33 + 5 * servers;
-  const nodeSize = 11 + 3 * Math.ceil(servers / view_stride);
-  const nodes = Array.from({ length: bytes[32] }, (_, node) => {
-    const at = nodesStart + node * nodeSize;
-    return {
-      isRunning: Boolean(bytes[at]),
-      failed: u32(at + 1),
-      believedDown: u32(at + 5),
-      age_ms: u16(at + 9) === 0xffff ? null : u16(at + 9),
-      load: n => u16(at + 11 + 3 * n),
-      status: n => bytes[at + 13 + 3 * n],
-    };
-  });
-  const messages = () => {
-    const all = [];
-    for (let at = nodesStart + nodes.length * nodeSize; at < bytes.length; at += 10) {
-      const [kind, time, delay_s] = [bytes[at], bytes[at + 1] / 16, u16(at + 2) / 1000];
-      all.push({ kind, time, delay_s, node: u16(at + 4), peer: u32(at + 6) });
-    }
-    return all;
-  };
-  return {
-    p50,
-    p99,
-    failed,
-    ended,
-    arrived,
-    held,
-    attemptsPerMessage,
-    open,
-    queued,
-    state,
-    nodes,
-    messages,
-  };
-}
-
-/**
- * The fields of an animation's header, and the frames of each side. The first `framesLoaded` frames
- * have arrived.
- *
- * A side also has these arrays, with one value per frame:
- * - `p50`, `p99`: the latency over the last second, in milliseconds
- * - `failures`, `failed`: the requests that failed in the frame, and up to the frame
- * - `ended`: the requests that ended up to the frame
- * - `got_stuck`: the net growth of `stuck` during faults, up to the frame
- * - `error_rate`: the fraction of the requests that failed or got stuck in the last second
- * - `stuck_rate`: the part of it that got stuck
- * - `in_flight`, `held`: the open requests, and those of them that wait at load balancers
- * - `stuck`: the open requests that wait in vain because of a hang or a partition
- * - `shares`, `busy`: the utilization in the frame, and over the last second
- * - `longest`: the most requests that a server has beyond its busy workers
- */
-class AnimationData {
-  constructor(header) {
-    Object.assign(this, header);
-    const columns = (...names) => names.map(name => [name, new Float64Array(this.frames)]);
-    const policyHues = header.sides.map(side => POLICY_HUES.get(side.policy));
-    const freeHues = HUES.filter(hue => !policyHues.includes(hue));
-
-    const { servers, nodes, view_stride, groups, zones } = header;
-    const slots = new Uint16Array(servers);
-    for (const { first, count, concurrency } of groups)
-      slots.fill(concurrency, first, first + count);
-
-    this.sides = header.sides.map((side, index) => {
-      return {
-        ...side,
-        hue: policyHues[index] ?? freeHues.shift() ?? HUES[index % HUES.length],
-        servers,
-        zones,
-        nodes,
-        view_stride,
-        slots,
-        frames: [],
-        hasGossip: ['gossip', 'monitors'].includes(side.sharing),
-        maxDelay_s: 0,
-        /** The requests that were stuck in the latest frame of a hang or a partition. */
-        stuckAfterFault: 0,
-        /** The number of recorded messages so far, by their kind. */
-        messageCounts: MESSAGE_KINDS.map(() => 0),
-        /** The failed requests so far of each recorded node, and then of all the others. */
-        failedByNode: [],
-        maxSlots: slots.reduce((max, count) => Math.max(max, count), 1),
-        ...Object.fromEntries(
-          columns(
-            'p50',
-            'p99',
-            'failures',
-            'failed',
-            'ended',
-            'got_stuck',
-            'error_rate',
-            'stuck_rate',
-            'in_flight',
-            'held',
-            'stuck',
-            'shares',
-            'busy',
-            'longest',
-          ),
-        ),
-      };
-    });
-
-    this.events.sort((a, b) => a.from_s - b.from_s);
-    this.framesLoaded = 0;
-    /** The longest queue of any server, on any side. */
-    this.maxWaiting = 0;
-    this.minP99 = Infinity;
-    this.maxP99 = 0;
-    this.maxErrorRate = 0;
-    this.canGetStuck = this.events.some(swallowsRequests);
-  }
-
-  /** Returns whether any side has had a message of this kind. */
-  hasMessages(kind) {
-    return this.sides.some(side => side.messageCounts[kind]);
-  }
-
-  /** Reads all frames, and then the `results` of all sides. */
-  async read(reader, onFrame) {
-    for (let sequence = 0; sequence < this.frames * this.sides.length; sequence++) {
-      const index = sequence % this.sides.length;
-      const side = this.sides[index];
-      const bytes = await reader.frame();
-      if (!bytes) break;
-      this.add(side, decodeFrame(bytes, side));
-      if (index === this.sides.length - 1) onFrame(++this.framesLoaded);
-    }
-    const end = JSON.parse((await reader.line()) || '{"error": "the stream ended early"}');
-    if (end.error) throw new Error(end.error);
-    this.results = end.sides;
-  }
-
-  add(side, frame) {
-    const i = this.framesLoaded;
-    const previous = i ? i - 1 : 0;
-    const secondAgo = i - Math.round(1 / this.step_s);
-
-    const { failed, ended, arrived } = frame;
-    side.failures[i] = failed;
-    side.held[i] = frame.held;
-    side.failed[i] = side.failed[previous] + failed;
-    side.ended[i] = side.ended[previous] + ended;
-    side.in_flight[i] = side.in_flight[previous] + arrived - ended;
-
-    side.p50[i] = frame.p50;
-    side.p99[i] = frame.p99;
-    // In the first second, only the fastest requests have ended.
-    if (secondAgo >= 0 && side.p99[i] < this.minP99) this.minP99 = side.p99[i];
-    if (side.p99[i] > this.maxP99) this.maxP99 = side.p99[i];
-
-    const { open, queued, state } = frame;
-    let slots = 0;
-    let busy = 0;
-    let hanging = 0;
-    for (let k = 0; k < side.servers; k++) {
-      if (state[k] !== ABSENT) slots += side.slots[k];
-      const busyWorkers = Math.min(open[k] - queued[k], side.slots[k]);
-      busy += busyWorkers;
-      if (state[k] === HANGING) hanging += open[k];
-      side.longest[i] = Math.max(side.longest[i], open[k] - busyWorkers);
-    }
-    this.maxWaiting = Math.max(this.maxWaiting, side.longest[i]);
-    side.shares[i] = busy / (slots || 1);
-    const lastSecond = side.shares.subarray(Math.max(0, secondAgo + 1), i + 1);
-    side.busy[i] = sumOf(lastSecond) / lastSecond.length;
-
-    const isSwallowing = this.events.some(
-      event => swallowsRequests(event) && isActive(event, (i + 1) * this.step_s),
-    );
-    // After the fault, a backlog with another cause must not count as stuck.
-    const lost = Math.min(
-      this.lostBacklog(side, i),
-      isSwallowing ? Infinity : side.stuckAfterFault,
-    );
-    side.stuck[i] = Math.min(side.in_flight[i], hanging || lost);
-    if (isSwallowing) side.stuckAfterFault = side.stuck[i];
-    // A request counts from the moment that it is stuck, because its timeout may be minutes away.
-    // After the fault, `stuck` is only an estimate, whose noise would look like errors.
-    side.got_stuck[i] =
-      side.got_stuck[previous] + (isSwallowing ? side.stuck[i] - side.stuck[previous] : 0);
-
-    const inLastSecond = column => column[i] - (column[secondAgo] ?? 0);
-    const gotStuck = Math.max(0, inLastSecond(side.got_stuck));
-    const total = inLastSecond(side.ended) + gotStuck || 1;
-    side.error_rate[i] = (inLastSecond(side.failed) + gotStuck) / total;
-    side.stuck_rate[i] = gotStuck / total;
-    this.maxErrorRate = Math.max(this.maxErrorRate, side.error_rate[i]);
-
-    this.addMessages(side, frame);
-    side.frames.push(frame);
-  }
-
-  /** Counts the messages of a new frame, and decides how many of its failed requests are drawn. */
-  addMessages(side, frame) {
-    for (const { kind, delay_s } of frame.messages()) {
-      side.messageCounts[kind]++;
-      side.hasGossip ||= kind === GOSSIP;
-      side.maxDelay_s = Math.max(side.maxDelay_s, delay_s);
-    }
-
-    // Failed requests are sampled like the recorded attempts, but the first one is always drawn.
-    const byNode = frame.nodes.map(node => node.failed);
-    const marks = count => Math.ceil(count / frame.attemptsPerMessage);
-    frame.failureMarks = [...byNode, frame.failed - sumOf(byNode)].map((count, node) => {
-      const before = side.failedByNode[node] ?? 0;
-      side.failedByNode[node] = before + count;
-      return Math.min(MAX_FAILURE_MARKS, marks(before + count) - marks(before));
-    });
-  }
-
-  /**
-   * Returns how many more requests are in flight in frame `i` than before the first fault that
-   * swallows requests, or 0 if chance explains the difference. Such requests stay open after the
-   * fault has ended, and no server reports them.
-   */
-  lostBacklog({ in_flight }, i) {
-    const fault = this.events.find(swallowsRequests);
-    if (!fault || fault.from_s > i * this.step_s) return 0;
-    const before = fault.from_s ? in_flight[this.frame(fault.from_s)] : 0;
-    const growth = in_flight[i] - before;
-    return growth > SIGNIFICANT_DEVIATIONS * Math.sqrt(in_flight[i] + before) ? growth : 0;
-  }
-
-  /** Returns the index of the latest loaded frame that has ended by `time_s`. */
-  frame(time_s) {
-    return clamp(0, Math.floor(time_s / this.step_s + 1e-6) - 1, this.framesLoaded - 1);
-  }
-
-  /** The simulated time up to which frames have arrived. */
-  get end_s() {
-    return this.framesLoaded * this.step_s;
-  }
-
-  /**
-   * The most telling moment: when the longest queues of the sides differ most or, with one side,
-   * when the queue is longest. If no request ever waits, it is the end of the run.
-   */
-  get highlight_s() {
-    const [first, ...others] = this.sides.map(side => side.longest);
-    const gaps = first.map((count, i) => {
-      const counts = [count, ...(others.length ? others.map(other => other[i]) : [0])];
-      return Math.max(...counts) - Math.min(...counts);
-    });
-    const widest = Math.max(...gaps);
-    return widest ? (gaps.indexOf(widest) + 1) * this.step_s : this.duration_s;
-  }
-}
-
-// ---- Player -------------------------------------------------------------------------------------
 
 /** Returns DOM nodes for a name that may wrap after each underscore. */
 function withBreakPoints(name) {
@@ -756,7 +423,8 @@ class Player {
       font: style.fontFamily,
       rem: parseFloat(getComputedStyle(document.documentElement).fontSize),
     };
-    for (const name of COLORS) {
+    const sideColors = HUES.flatMap(hue => [hue, `${hue}-text`, `${hue}-pale`]);
+    for (const name of [...COLORS, ...sideColors]) {
       probe.style.color = `var(--${name})`;
       this.theme[name] = style.color;
     }
