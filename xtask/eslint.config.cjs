@@ -43,8 +43,11 @@ module.exports = [
   js.configs.recommended,
   {
     languageOptions: { sourceType: 'script' },
-    // Another script may use a top-level name.
-    rules: { 'no-unused-vars': ['error', { vars: 'local', ignoreRestSiblings: true }] },
+    rules: {
+      // Another script may use a top-level name.
+      'no-unused-vars': ['error', { vars: 'local', ignoreRestSiblings: true }],
+      'one-var': ['error', 'never'],
+    },
   },
   ...shareScope(player),
   ...shareScope(scriptsIn('crates/lbsim-report/src/html'), player),

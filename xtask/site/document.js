@@ -32,6 +32,6 @@ for (const image of document.querySelectorAll('a[href*="#example."] > img'))
   observer.observe(image);
 
 // A long sidebar starts at the entry of this page.
-const contents = document.querySelector('#contents'),
-  currentEntry = contents.querySelector('[aria-current=page]');
+const contents = document.querySelector('#contents');
+const currentEntry = contents.querySelector('[aria-current=page]');
 if (currentEntry) contents.scrollTop = currentEntry.offsetTop - contents.clientHeight / 2;

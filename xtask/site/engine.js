@@ -3,8 +3,8 @@
 'use strict';
 
 const engine = (() => {
-  const siblingUrl = name => new URL(name, document.currentScript.src),
-    worker = siblingUrl('worker.js');
+  const siblingUrl = name => new URL(name, document.currentScript.src);
+  const worker = siblingUrl('worker.js');
 
   const compiled = fetch(siblingUrl('lbsim.wasm.xz')).then(response => {
     if (!response.ok) throw new Error(`cannot load lbsim.wasm.xz (HTTP ${response.status})`);
@@ -55,14 +55,14 @@ const engine = (() => {
     yield header;
     const animation = JSON.parse(header);
     for (let sequence = 0; sequence < animation.frames * animation.sides.length; sequence++) {
-      const reader = readers[sequence % readers.length],
-        frame = await reader.frame();
+      const reader = readers[sequence % readers.length];
+      const frame = await reader.frame();
       if (!frame) return yield reader.line();
       yield frame;
     }
-    const lastLines = await Promise.all(readers.map(reader => reader.line())),
-      start = '{"sides":[',
-      end = ']}\n';
+    const lastLines = await Promise.all(readers.map(reader => reader.line()));
+    const start = '{"sides":[';
+    const end = ']}\n';
     yield (
       lastLines.find(text => !text.startsWith(start)) ??
       start + lastLines.map(text => text.slice(start.length, -end.length)) + end
@@ -83,8 +83,8 @@ const engine = (() => {
   /** Handles a request of the page, and returns a `Response`. */
   return async function handleRequest(path, body = '', signal) {
     if (path !== '/animation') {
-      const reader = await runWorker(path, body, signal),
-        status = Number(await reader.line());
+      const reader = await runWorker(path, body, signal);
+      const status = Number(await reader.line());
       return new Response(await reader.line(), { status });
     }
     // There are two sides by default. If the scenario has one policy, the API rejects the second.
@@ -94,8 +94,8 @@ const engine = (() => {
         runWorker(path, JSON.stringify({ ...request, run }), signal),
       ),
     );
-    const statuses = await Promise.all(readers.map(reader => reader.line())),
-      succeeded = readers.filter((_, index) => statuses[index] === '200\n');
+    const statuses = await Promise.all(readers.map(reader => reader.line()));
+    const succeeded = readers.filter((_, index) => statuses[index] === '200\n');
     return new Response(
       succeeded.length ? toStream(mergeAnimations(succeeded)) : await readers[0].line(),
       { status: Number(statuses[0]) },

@@ -6,8 +6,8 @@
 'use strict';
 
 /** WASI error numbers. */
-const ENOSYS = 52,
-  EBADF = 8;
+const ENOSYS = 52;
+const EBADF = 8;
 
 onmessage = ({ data: { module, input } }) =>
   start(module, new TextEncoder().encode(input)).then(
@@ -30,8 +30,8 @@ async function start(module, unread) {
     });
   const wasi = {
     fd_read(fd, iovecs, count, result) {
-      const [buffer] = buffers(iovecs, count),
-        next = unread.subarray(0, buffer.length);
+      const [buffer] = buffers(iovecs, count);
+      const next = unread.subarray(0, buffer.length);
       unread = unread.subarray(next.length);
       buffer.set(next);
       return writeU32(result, next.length);

@@ -9,8 +9,8 @@ const isSite = typeof engine === 'function';
 
 /** Sends a request to the API. Throws on errors, except for status 422, which callers display. */
 async function callApi(path, body, signal) {
-  const method = body === undefined ? 'GET' : 'POST',
-    headers = { 'x-lbsim-token': token };
+  const method = body === undefined ? 'GET' : 'POST';
+  const headers = { 'x-lbsim-token': token };
   const response = await (isSite
     ? engine(path, body, signal)
     : fetch(path, { method, headers, body, signal }));

@@ -13,9 +13,9 @@ let current = { toml: '', sides: [] };
 let undoStack = [];
 
 const pendingChanges = new Map();
-let isRequesting = false,
-  animationAbort,
-  lastChangeKey;
+let isRequesting = false;
+let animationAbort;
+let lastChangeKey;
 
 /**
  * Requests a new animation.
@@ -96,8 +96,8 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], onR
  * a control is discarded.
  */
 function showRejection({ errors, toml: edited, too_large }, toml, key) {
-  const isTyped = key === 'text',
-    isOpening = key === 'open';
+  const isTyped = key === 'text';
+  const isOpening = key === 'open';
   // After a failed opening, the animation still shows the previous fleet.
   if (animation && !isOpening) scheduleRun();
   const sizeError = too_large && errors[0];

@@ -1,8 +1,8 @@
 // The text editor for the scenario. It shows each error below its line.
 'use strict';
 
-let scenarioErrors = [],
-  typingTimer;
+let scenarioErrors = [];
+let typingTimer;
 /**
  * Returns the lines of the editor. Each is its own element, so that it can make room for errors.
  */
@@ -26,12 +26,12 @@ const policySections = toml =>
  */
 const submitEditorText = () =>
   requestChange('text', () => {
-    const toml = editorText(),
-      before = policySections(current.toml),
-      after = policySections(toml);
+    const toml = editorText();
+    const before = policySections(current.toml);
+    const after = policySections(toml);
     const isKept = name => after.includes(name) || !before.includes(name);
-    const added = after.find(name => !before.includes(name)),
-      first = animation?.sides.map(({ policy }) => policy).find(isKept);
+    const added = after.find(name => !before.includes(name));
+    const first = animation?.sides.map(({ policy }) => policy).find(isKept);
     if (added && first && added !== first) return { toml, sides: [first, added] };
     return { toml, sides: current.sides.every(isKept) ? current.sides : [] };
   });

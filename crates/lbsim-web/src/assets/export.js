@@ -19,8 +19,8 @@ async function decodeState(text) {
   const state = await new Response(
     new Blob([bytes]).stream().pipeThrough(new DecompressionStream('deflate-raw')),
   ).json();
-  const { toml, sides } = state,
-    isText = text => typeof text === 'string';
+  const { toml, sides } = state;
+  const isText = text => typeof text === 'string';
   // Anyone can craft a link, and each side costs a simulation.
   if (!isText(toml) || !Array.isArray(sides) || sides.length > 2 || !sides.every(isText))
     throw new Error('invalid state');
@@ -30,17 +30,17 @@ async function decodeState(text) {
 const fileName = toml => `${/^name *= *"([\w.-]+)"/m.exec(toml)?.[1] ?? 'fleet'}.toml`;
 
 function saveScenario(toml) {
-  const download = fileName(toml),
-    href = URL.createObjectURL(new File([toml], download));
+  const download = fileName(toml);
+  const href = URL.createObjectURL(new File([toml], download));
   createElement('a', { href, download }).click();
   URL.revokeObjectURL(href);
 }
 
 /** Offers to save a scenario that is too large to animate, and to run it on the command line. */
 function offerLocalRun({ text, allowed }, toml) {
-  const dialog = $('#large'),
-    name = fileName(toml),
-    command = `lbsim run ${name}`;
+  const dialog = $('#large');
+  const name = fileName(toml);
+  const command = `lbsim run ${name}`;
   dialog.querySelector('p').textContent = `${text}${formatHint({ allowed })}`;
   dialog.querySelector('code').textContent = command;
   const [saveButton, copyButton] = dialog.querySelectorAll('button');

@@ -62,8 +62,8 @@ const player = new Player($('#animation'), {
 const ROUTE = /^(?:(.*)\.)?(fleet|tour-\d+|example\.[\w-]+)$/;
 /** Shows the route in the URL, or the fleet that the history entry has saved. */
 function showRoute() {
-  const [name, example] = location.hash.slice(1).split('.'),
-    { t = 0, ...saved } = history.state ?? {};
+  const [name, example] = location.hash.slice(1).split('.');
+  const { t = 0, ...saved } = history.state ?? {};
   history.replaceState({ ...history.state, token }, '');
   const stepIndex = Number(/^tour-(\d+)$/.exec(name)?.[1]) - 1;
   if (tour[stepIndex]) return showStep(stepIndex);

@@ -131,8 +131,8 @@ function handlePickerKey(event, search, list) {
   }
 }
 
-let policies = [],
-  examples = [];
+let policies = [];
+let examples = [];
 /**
  * Returns the change that shows another policy on a side. All policies shown are added to the
  * scenario, so that `lbsim run` compares them too.

@@ -2,7 +2,8 @@
 // controls.
 'use strict';
 
-let idleTimer, runAbort;
+let idleTimer;
+let runAbort;
 function stopRun() {
   clearTimeout(idleTimer);
   runAbort?.abort();

@@ -2,8 +2,8 @@
 // setting to change.
 'use strict';
 
-let tour = [],
-  tourScenarios;
+let tour = [];
+let tourScenarios;
 /** The address of the guide "Model your own system", to which the last step links. */
 let guideUrl;
 const isStory = () => document.body.dataset.view === 'story';

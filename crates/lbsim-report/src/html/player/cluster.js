@@ -46,10 +46,12 @@ function describeView({ sides }, i, node) {
   if (!ages.length)
     return `${name} has no load reports, and counts only the requests that it has sent.`;
   const isPartial = withNode.some(
-      ({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing),
-    ),
-    range = [Math.min(...ages), Math.max(...ages)].map(ms => formatDuration(+ms.toPrecision(1))),
-    age = [...new Set(range)].join(' to ');
+    ({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing),
+  );
+  const range = [Math.min(...ages), Math.max(...ages)].map(ms =>
+    formatDuration(+ms.toPrecision(1)),
+  );
+  const age = [...new Set(range)].join(' to ');
   const blind = withNode.find(side => !side.counts_queue);
   return (
     `${name} has load reports${isPartial ? ' from some servers' : ''}, on average ${age} old.` +
@@ -63,10 +65,10 @@ function describeView({ sides }, i, node) {
  */
 function layoutNodes({ width, theme: { rem } }, { sides }, side, i) {
   const recorded = side.frames[i].nodes.length;
-  const count = recorded + (side.nodes > recorded),
-    // The registry takes the place of two nodes.
-    places = count + (side.has_registry ? 2 : 0),
-    pitch = Math.min(width / places, rem * 12);
+  const count = recorded + (side.nodes > recorded);
+  // The registry takes the place of two nodes.
+  const places = count + (side.has_registry ? 2 : 0);
+  const pitch = Math.min(width / places, rem * 12);
   // All sides get the same room, because the scale of the queues depends on what is left.
   const hasArcs = sides.some(side => side.hasGossip || side.has_registry);
   const y = hasArcs ? clamp(rem * 1.6, width * 0.07, rem * 4) : rem * 1.1;
@@ -192,11 +194,14 @@ function messagesInTransit(animation, side, t, speed) {
       // The copies of a heartbeat are drawn together, or not at all.
       const identity = message.kind === HEARTBEAT ? message.peer + message.time : nth;
       if (pseudoRandom(i * 613 + identity + 1) >= drawnShares[message.kind]) return;
-      const delay_s = Math.min(message.delay_s, MAX_DELAY_S),
-        // An attempt is recorded when it is sent, and any other message when it arrives.
-        remaining_s = message.kind === ATTEMPT ? delay_s : 0,
-        at_s = (i + message.time) * animation.step_s + remaining_s,
-        length_s = Math.max(MESSAGE_KINDS[message.kind].transit_s * speed + remaining_s, delay_s);
+      const delay_s = Math.min(message.delay_s, MAX_DELAY_S);
+      // An attempt is recorded when it is sent, and any other message when it arrives.
+      const remaining_s = message.kind === ATTEMPT ? delay_s : 0;
+      const at_s = (i + message.time) * animation.step_s + remaining_s;
+      const length_s = Math.max(
+        MESSAGE_KINDS[message.kind].transit_s * speed + remaining_s,
+        delay_s,
+      );
       const progress = (t - at_s) / length_s + (message.kind === FAILURE ? 0 : 1);
       if (progress > 0 && progress < 1) inTransit.push({ ...message, progress });
     });
@@ -324,20 +329,20 @@ function compareView(animation, side, i, node) {
   return Array.from({ length: Math.ceil(side.servers / side.view_stride) }, (_, n) => {
     const k = n * side.view_stride;
     const actual = {
-        inService: open[k] - queued[k],
-        queued: queued[k],
-        isDown: failing.has(k),
-        isUnused: state[k] === ABSENT,
-      },
-      believed = believedState(side, nodes[node], n);
-    const counted = side.counts_queue ? open[k] : actual.inService,
-      // The node's own requests can take the estimate of a full server beyond its capacity.
-      estimate = believed.isFull ? Math.min(believed.load, side.slots[k]) : believed.load,
-      tolerance = Math.max(side.slots[k], Math.min(counted, estimate)),
-      // A server that a restart has stopped is absent, and a node is right to believe it to be down.
-      isUnavailable = actual.isDown || actual.isUnused,
-      isStatusWrong = isUnavailable !== believed.isDown,
-      isFar = !isUnavailable && Math.abs(counted - estimate) >= tolerance;
+      inService: open[k] - queued[k],
+      queued: queued[k],
+      isDown: failing.has(k),
+      isUnused: state[k] === ABSENT,
+    };
+    const believed = believedState(side, nodes[node], n);
+    const counted = side.counts_queue ? open[k] : actual.inService;
+    // The node's own requests can take the estimate of a full server beyond its capacity.
+    const estimate = believed.isFull ? Math.min(believed.load, side.slots[k]) : believed.load;
+    const tolerance = Math.max(side.slots[k], Math.min(counted, estimate));
+    // A server that a restart has stopped is absent, and a node is right to believe it to be down.
+    const isUnavailable = actual.isDown || actual.isUnused;
+    const isStatusWrong = isUnavailable !== believed.isDown;
+    const isFar = !isUnavailable && Math.abs(counted - estimate) >= tolerance;
     const isWrong = nodes[node].isRunning && !believed.isUnused && (isStatusWrong || isFar);
     return { actual, believed, isWrong, isStatusWrong };
   });
@@ -356,13 +361,13 @@ function drawView(pen, animation, side, i, node, top, maxLoad) {
   const fitsNumbers = pitch > rem * 0.52 * String(Math.max(10, maxLoad)).length;
 
   const labels = [
-      ...(fitsNumbers ? [['Queued'], ['In service']] : [['Actual load', 'Actual']]),
-      [`${nodeName(node)} view`, 'View'],
-    ],
-    viewRow = labels.length - 1,
-    rowHeight = (rem * VIEW_HEIGHT - 2) / labels.length,
-    firstCounted = fitsNumbers && !side.counts_queue ? 1 : 0,
-    middleOf = row => top + (row + 0.5) * rowHeight;
+    ...(fitsNumbers ? [['Queued'], ['In service']] : [['Actual load', 'Actual']]),
+    [`${nodeName(node)} view`, 'View'],
+  ];
+  const viewRow = labels.length - 1;
+  const rowHeight = (rem * VIEW_HEIGHT - 2) / labels.length;
+  const firstCounted = fitsNumbers && !side.counts_queue ? 1 : 0;
+  const middleOf = row => top + (row + 0.5) * rowHeight;
 
   cells.forEach(({ actual, believed, isWrong, isStatusWrong }, column) => {
     const x = (column + 0.5) * pitch;

@@ -136,8 +136,10 @@ function describeMoment(animation, i) {
 function describeConvergence(animation, i) {
   const [side, other] = animation.sides;
   const { nodes } = side.frames[i];
-  const time_s = (i + 1) * animation.step_s,
-    crash = animation.events.findLast(event => event.kind === 'crash' && isActive(event, time_s));
+  const time_s = (i + 1) * animation.step_s;
+  const crash = animation.events.findLast(
+    event => event.kind === 'crash' && isActive(event, time_s),
+  );
   const isComplete = side.view_stride === 1 && side.nodes === nodes.length;
   if (!crash || other || !isComplete || side.nodes === 1 || isOutcome(animation, i)) return '';
   const running = nodes.filter(node => node.isRunning);

@@ -514,10 +514,10 @@ class Player {
     const { animation, selectedNode } = this;
     const { sides } = animation;
     const [crash, text] = this.parts.view.children;
-    const partial = sides.find(side => side.nodes > side.frames[i].nodes.length),
-      drawn =
-        partial &&
-        `${partial.frames[i].nodes.length} of ${formatCount(partial.nodes)} load balancers are drawn. `;
+    const partial = sides.find(side => side.nodes > side.frames[i].nodes.length);
+    const drawn =
+      partial &&
+      `${partial.frames[i].nodes.length} of ${formatCount(partial.nodes)} load balancers are drawn. `;
     setText(text, (drawn ?? '') + describeView(animation, i, selectedNode));
     setText(crash, selectedNode === null ? '' : `Crash ${nodeName(selectedNode)}`);
     crash.hidden = !this.options.onCrashNode || !sides[0].frames[i].nodes[selectedNode];

@@ -311,10 +311,10 @@ function drawOverview(
 /** Draws the open requests of each server as an area, with the busiest server on the left. */
 function drawProfile(pen, animation, index, i, top, baseline, max) {
   const {
-      width,
-      theme: { rem },
-    } = pen,
-    { hue, maxSlots, frames } = animation.sides[index];
+    width,
+    theme: { rem },
+  } = pen;
+  const { hue, maxSlots, frames } = animation.sides[index];
   const { open, state } = frames[i];
   const sorted = open.slice().sort().reverse();
   const n = sorted.length;
@@ -331,11 +331,11 @@ function drawProfile(pen, animation, index, i, top, baseline, max) {
     path.lineTo(width, baseline);
     pen.fill(color, path);
   }
-  const highest = `max ${formatCount(sorted[0])}`,
-    titles = [
-      `Requests in flight per server, highest first (${highest})`,
-      `Requests per server (${highest})`,
-    ];
+  const highest = `max ${formatCount(sorted[0])}`;
+  const titles = [
+    `Requests in flight per server, highest first (${highest})`,
+    `Requests per server (${highest})`,
+  ];
   pen.write(titles, 0, top - rem * 0.3, { size: 0.78, fit: width });
   const idle = open.reduce((sum, count, k) => sum + (count + state[k] === 0), 0);
   if (idle > n / 50)

@@ -27,9 +27,9 @@ function timelineCharts(animation) {
     share: 1,
     isFilled: true,
   });
-  const maxRate = roundUpEven(100 * maxErrorRate) / 100,
-    errorTitle = canGetStuck ? 'Failed or stuck requests' : 'Error rate',
-    errors = linear(errorTitle, 'error_rate', maxRate, rate => `${+(100 * rate).toFixed(1)}%`);
+  const maxRate = roundUpEven(100 * maxErrorRate) / 100;
+  const errorTitle = canGetStuck ? 'Failed or stuck requests' : 'Error rate';
+  const errors = linear(errorTitle, 'error_rate', maxRate, rate => `${+(100 * rate).toFixed(1)}%`);
   const maxLatency = roundUpEven(maxP99);
   const latencyTitle = maxErrorRate ? 'p99 of successes and timeouts' : 'p99 latency';
   const latency = { ...linear(latencyTitle, 'p99', maxLatency, formatDuration), isFilled: false };
