@@ -12,8 +12,13 @@ let animation;
 let current = { toml: '', sides: [] };
 let undoStack = [];
 
+/** The longest time for which a change waits until the animation of the previous one is shown. */
+const MAX_WAIT_MS = 500;
+
+/** The changes that wait for the current request, by their key. */
 const pendingChanges = new Map();
 let isRequesting = false;
+/** Cancels the request for the latest animation. */
 let animationAbort;
 let lastChangeKey;
 
@@ -29,8 +34,10 @@ let lastChangeKey;
 async function requestChange(key, buildChange) {
   if (scenarioErrors.length && !['text', 'undo', 'open'].includes(key))
     return notify('The scenario file has errors. Fix them first, or click Undo.');
+
   pendingChanges.set(key, buildChange);
   if (isRequesting) return;
+
   isRequesting = true;
   for (const [key, buildChange] of pendingChanges) {
     pendingChanges.delete(key);
@@ -49,6 +56,7 @@ async function requestChange(key, buildChange) {
   isRequesting = false;
 }
 
+/** Requests and shows the animation for one change. `requestChange` describes the arguments. */
 async function loadAnimation(key, { toml, sides = current.sides, edits = [], onResults }) {
   animationAbort?.abort();
   stopRun();
@@ -86,8 +94,7 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], onR
     },
   );
 
-  // Wait until the animation is shown, but let the next change proceed after half a second.
-  const timeout = new Promise(resolve => setTimeout(resolve, 500, 'late'));
+  const timeout = new Promise(resolve => setTimeout(resolve, MAX_WAIT_MS, 'late'));
   if ((await Promise.race([next.shown, timeout])) === 'late') notify('Simulating…');
 }
 
@@ -100,16 +107,19 @@ function showRejection({ errors, toml: edited, too_large }, toml, key) {
   const isOpening = key === 'open';
   // After a failed opening, the animation still shows the previous fleet.
   if (animation && !isOpening) scheduleRun();
+
   const sizeError = too_large && errors[0];
   if (sizeError && !isTyped) {
     if (animation) showControls();
     if (animation && isOpening) history.back();
     return offerLocalRun(sizeError, edited);
   }
+
   if (toml === undefined) {
     showControls();
     return notify(`${errors[0].message}${formatHint(errors[0])}`);
   }
+
   if (!isTyped) {
     setEditorText(toml);
     $('[value=text]').click();
@@ -119,6 +129,7 @@ function showRejection({ errors, toml: edited, too_large }, toml, key) {
   notify(`The scenario has ${pluralize(errors.length, 'error')}.${note}`);
 }
 
+/** Returns the lines that follow the message of an error. */
 const formatHint = ({ notes = [], allowed, fix }) =>
   notes.map(note => `\nNote: ${note}`).join('') +
   (allowed ? `\nAllowed: ${allowed}` : '') +

@@ -1,6 +1,9 @@
 // Finds and creates the elements of the page, and shows its notices.
 'use strict';
 
+/** The time after which the confirmation of a copy disappears. */
+const CONFIRMATION_MS = 4000;
+
 const $ = selector => document.querySelector(selector);
 
 /** Creates an element with the given properties and children. */
@@ -44,7 +47,7 @@ async function copyToClipboard(text, message) {
   try {
     await navigator.clipboard.writeText(text);
     notify(message);
-    setTimeout(() => $('#notice').textContent === message && notify(''), 4000);
+    setTimeout(() => $('#notice').textContent === message && notify(''), CONFIRMATION_MS);
   } catch {
     notify('The browser blocked access to the clipboard.');
   }

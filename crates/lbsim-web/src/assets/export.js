@@ -1,24 +1,24 @@
 // Gets a scenario out of the page: in a link, or as a file.
 'use strict';
 
+/** Passes a text or bytes through a compression or decompression stream. Returns a `Response`. */
+const transform = (content, stream) =>
+  new Response(new Blob([content]).stream().pipeThrough(stream));
+
 /** Encodes a state for a URL: as JSON, deflated, in base64url. */
 async function encodeState(state) {
-  const stream = new Blob([JSON.stringify(state)])
-    .stream()
-    .pipeThrough(new CompressionStream('deflate-raw'));
-  const bytes = new Uint8Array(await new Response(stream).arrayBuffer());
-  return btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join(''))
-    .replaceAll('+', '-')
-    .replaceAll('/', '_');
+  const deflated = transform(JSON.stringify(state), new CompressionStream('deflate-raw'));
+  const bytes = new Uint8Array(await deflated.arrayBuffer());
+  const base64 = btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join(''));
+  return base64.replaceAll('+', '-').replaceAll('/', '_');
 }
 
+/** The inverse of `encodeState`. Throws if the text is not a valid state. */
 async function decodeState(text) {
-  const bytes = Uint8Array.from(atob(text.replaceAll('-', '+').replaceAll('_', '/')), letter =>
-    letter.charCodeAt(0),
-  );
-  const state = await new Response(
-    new Blob([bytes]).stream().pipeThrough(new DecompressionStream('deflate-raw')),
-  ).json();
+  const base64 = text.replaceAll('-', '+').replaceAll('_', '/');
+  const bytes = Uint8Array.from(atob(base64), letter => letter.charCodeAt(0));
+  const state = await transform(bytes, new DecompressionStream('deflate-raw')).json();
+
   const { toml, sides } = state;
   const isText = text => typeof text === 'string';
   // Anyone can craft a link, and each side costs a simulation.
@@ -27,6 +27,7 @@ async function decodeState(text) {
   return state;
 }
 
+/** Returns the name under which a scenario is saved. */
 const fileName = toml => `${/^name *= *"([\w.-]+)"/m.exec(toml)?.[1] ?? 'fleet'}.toml`;
 
 function saveScenario(toml) {
@@ -43,6 +44,7 @@ function offerLocalRun({ text, allowed }, toml) {
   const command = `lbsim run ${name}`;
   dialog.querySelector('p').textContent = `${text}${formatHint({ allowed })}`;
   dialog.querySelector('code').textContent = command;
+
   const [saveButton, copyButton] = dialog.querySelectorAll('button');
   saveButton.textContent = `Save ${name}`;
   saveButton.onclick = () => saveScenario(toml);

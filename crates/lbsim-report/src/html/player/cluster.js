@@ -35,16 +35,25 @@ const MAX_BOLD_FAILURES = 60;
 
 const nodeName = node => `LB\u00a0${node}`;
 
+/** Says how many load balancers are drawn in frame `i`, unless all are. */
+function describeDrawnNodes({ sides }, i) {
+  const side = sides.find(side => side.nodes > side.frames[i].nodes.length);
+  if (!side) return '';
+  return `${side.frames[i].nodes.length} of ${formatCount(side.nodes)} load balancers are drawn. `;
+}
+
 /** Describes the view of a node in frame `i`, for the line below the sides. */
 function describeView({ sides }, i, node) {
   const side = sides.find(side => side.frames[i].nodes[node]);
   const name = nodeName(node);
   if (!side) return 'Select a load balancer (LB) to see its view of the servers.';
   if (!side.frames[i].nodes[node].isRunning) return `${name} is not running, and has no view.`;
+
   const withNode = sides.filter(({ frames }) => frames[i].nodes[node]);
   const ages = withNode.flatMap(({ frames }) => frames[i].nodes[node].age_ms ?? []);
   if (!ages.length)
     return `${name} has no load reports, and counts only the requests that it has sent.`;
+
   const isPartial = withNode.some(
     ({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing),
   );
@@ -69,9 +78,11 @@ function layoutNodes({ width, theme: { rem } }, { sides }, side, i) {
   // The registry takes the place of two nodes.
   const places = count + (side.has_registry ? 2 : 0);
   const pitch = Math.min(width / places, rem * 12);
+
   // All sides get the same room, because the scale of the queues depends on what is left.
   const hasArcs = sides.some(side => side.hasGossip || side.has_registry);
   const y = hasArcs ? clamp(rem * 1.6, width * 0.07, rem * 4) : rem * 1.1;
+
   const boxAt = (place, maxWidth) => {
     const center = width / 2 + (place - (places - 1) / 2) * pitch;
     const boxWidth = Math.min(maxWidth - 3, rem * 7);
@@ -95,6 +106,7 @@ function drawBox(pen, { x, y, width, height, center }, look) {
   pen.fill(fill, box);
   if (edge === 'red') pen.hatch(box);
   pen.outline(edge, box);
+
   const style = { align: 'center', fit: width - 4, halo, color: text };
   pen.write(title, center, y + rem * (notes.length ? 0.88 : 1.3), { ...style, weight: 650 });
   if (notes.length) pen.write(notes, center, y + rem * 1.7, { ...style, size: 0.72 });
@@ -106,6 +118,7 @@ function drawRegistry(pen, { events, step_s }, i, registry, boxes) {
   const time_s = (i + 1) * step_s;
   if (events.some(event => event.kind === 'registry_crash' && isActive(event, time_s)))
     return drawBox(pen, registry, { title, ...CRASHED });
+
   const arcs = new Path2D();
   for (const box of boxes) addArc(pen, arcs, registry, box);
   pen.context.setLineDash([3, 3]);
@@ -189,11 +202,13 @@ function messagesInTransit(animation, side, t, speed) {
       ? frames[0].attemptsPerMessage / requestsPerDot(animation, speed)
       : 1 / messagesPerMark(animation, side, kind, speed),
   );
+
   for (let i = animation.frame(t - longest_s); i <= last && i < animation.framesLoaded; i++) {
     frames[i].messages().forEach((message, nth) => {
       // The copies of a heartbeat are drawn together, or not at all.
       const identity = message.kind === HEARTBEAT ? message.peer + message.time : nth;
       if (pseudoRandom(i * 613 + identity + 1) >= drawnShares[message.kind]) return;
+
       const delay_s = Math.min(message.delay_s, MAX_DELAY_S);
       // An attempt is recorded when it is sent, and any other message when it arrives.
       const remaining_s = message.kind === ATTEMPT ? delay_s : 0;
@@ -223,6 +238,7 @@ function drawMessages(
   const messages = messagesInTransit(animation, side, t, speed);
   const boxOf = node => boxes[Math.min(node, boxes.length - 1)];
   const scale = pen.theme.rem / 15;
+
   const pointOf = ({ kind, node, peer }, progress) => {
     const { center, y, height } = kind === HEARTBEAT && node === REGISTRY ? registry : boxOf(node);
     const [x, top] = serverPoint(peer);
@@ -233,6 +249,7 @@ function drawMessages(
     const down = share / LANE_TIME;
     return [x + (center - x) * (1 - down) ** 2, y + height + (laneBottom - y - height) * down];
   };
+
   const ofKind = kind => messages.filter(message => message.kind === kind);
   const pointsOf = kind => ofKind(kind).map(message => pointOf(message, message.progress));
   const drawTrails = (kind, color) => {
@@ -335,6 +352,7 @@ function compareView(animation, side, i, node) {
       isUnused: state[k] === ABSENT,
     };
     const believed = believedState(side, nodes[node], n);
+
     const counted = side.counts_queue ? open[k] : actual.inService;
     // The node's own requests can take the estimate of a full server beyond its capacity.
     const estimate = believed.isFull ? Math.min(believed.load, side.slots[k]) : believed.load;

@@ -18,72 +18,14 @@ const POLICY_HUES = new Map([
 ]);
 
 /**
- * The fields of an animation's header, and the frames of each side. The first `framesLoaded` frames
- * have arrived.
- *
- * A side also has these arrays, with one value per frame:
- * - `p50`, `p99`: the latency over the last second, in milliseconds
- * - `failures`, `failed`: the requests that failed in the frame, and up to the frame
- * - `ended`: the requests that ended up to the frame
- * - `got_stuck`: the net growth of `stuck` during faults, up to the frame
- * - `error_rate`: the fraction of the requests that failed or got stuck in the last second
- * - `stuck_rate`: the part of it that got stuck
- * - `in_flight`, `held`: the open requests, and those of them that wait at load balancers
- * - `stuck`: the open requests that wait in vain because of a hang or a partition
- * - `shares`, `busy`: the utilization in the frame, and over the last second
- * - `longest`: the most requests that a server has beyond its busy workers
+ * The fields of an animation's header, and its `sides`, which `createSide` describes. The first
+ * `framesLoaded` frames have arrived.
  */
 class AnimationData {
   constructor(header) {
     Object.assign(this, header);
-    const columns = (...names) => names.map(name => [name, new Float64Array(this.frames)]);
-    const policyHues = header.sides.map(side => POLICY_HUES.get(side.policy));
-    const freeHues = HUES.filter(hue => !policyHues.includes(hue));
-
-    const { servers, nodes, view_stride, groups, zones } = header;
-    const slots = new Uint16Array(servers);
-    for (const { first, count, concurrency } of groups)
-      slots.fill(concurrency, first, first + count);
-
-    this.sides = header.sides.map((side, index) => {
-      return {
-        ...side,
-        hue: policyHues[index] ?? freeHues.shift() ?? HUES[index % HUES.length],
-        servers,
-        zones,
-        nodes,
-        view_stride,
-        slots,
-        frames: [],
-        hasGossip: ['gossip', 'monitors'].includes(side.sharing),
-        maxDelay_s: 0,
-        /** The requests that were stuck in the latest frame of a hang or a partition. */
-        stuckAfterFault: 0,
-        /** The number of recorded messages so far, by their kind. */
-        messageCounts: MESSAGE_KINDS.map(() => 0),
-        /** The failed requests so far of each recorded node, and then of all the others. */
-        failedByNode: [],
-        maxSlots: slots.reduce((max, count) => Math.max(max, count), 1),
-        ...Object.fromEntries(
-          columns(
-            'p50',
-            'p99',
-            'failures',
-            'failed',
-            'ended',
-            'got_stuck',
-            'error_rate',
-            'stuck_rate',
-            'in_flight',
-            'held',
-            'stuck',
-            'shares',
-            'busy',
-            'longest',
-          ),
-        ),
-      };
-    });
+    const hues = chooseHues(header.sides);
+    this.sides = header.sides.map((side, index) => createSide(header, side, hues[index]));
 
     this.events.sort((a, b) => a.from_s - b.from_s);
     this.framesLoaded = 0;
@@ -100,79 +42,104 @@ class AnimationData {
     return this.sides.some(side => side.messageCounts[kind]);
   }
 
-  /** Reads all frames, and then the `results` of all sides. */
+  /** Reads all frames, and then the `results` of all sides. Calls `onFrame()` after each frame. */
   async read(reader, onFrame) {
     for (let sequence = 0; sequence < this.frames * this.sides.length; sequence++) {
       const index = sequence % this.sides.length;
       const side = this.sides[index];
       const bytes = await reader.frame();
       if (!bytes) break;
+
       this.add(side, decodeFrame(bytes, side));
-      if (index === this.sides.length - 1) onFrame(++this.framesLoaded);
+      if (index === this.sides.length - 1) {
+        this.framesLoaded++;
+        onFrame();
+      }
     }
+
     const end = JSON.parse((await reader.line()) || '{"error": "the stream ended early"}');
     if (end.error) throw new Error(end.error);
     this.results = end.sides;
   }
 
+  /** Appends a frame to a side. Each step uses the columns that the steps before it have filled. */
   add(side, frame) {
     const i = this.framesLoaded;
-    const previous = i ? i - 1 : 0;
-    const secondAgo = i - Math.round(1 / this.step_s);
+    this.addRequests(side, frame, i);
+    this.addLatency(side, frame, i);
+    this.addLoad(side, frame, i);
+    this.addStuck(side, frame, i);
+    this.addErrorRate(side, i);
+    this.addMessages(side, frame);
+    side.frames.push(frame);
+  }
 
-    const { failed, ended, arrived } = frame;
-    side.failures[i] = failed;
-    side.held[i] = frame.held;
+  /** Returns the frame one second before frame `i`. It is negative in the first second. */
+  secondBefore(i) {
+    return i - Math.round(1 / this.step_s);
+  }
+
+  addRequests(side, { failed, ended, arrived, held }, i) {
+    const previous = Math.max(0, i - 1);
+    side.held[i] = held;
     side.failed[i] = side.failed[previous] + failed;
     side.ended[i] = side.ended[previous] + ended;
     side.in_flight[i] = side.in_flight[previous] + arrived - ended;
+  }
 
-    side.p50[i] = frame.p50;
-    side.p99[i] = frame.p99;
+  addLatency(side, { p50, p99 }, i) {
+    side.p50[i] = p50;
+    side.p99[i] = p99;
+
     // In the first second, only the fastest requests have ended.
-    if (secondAgo >= 0 && side.p99[i] < this.minP99) this.minP99 = side.p99[i];
-    if (side.p99[i] > this.maxP99) this.maxP99 = side.p99[i];
+    if (this.secondBefore(i) >= 0 && p99 < this.minP99) this.minP99 = p99;
+    if (p99 > this.maxP99) this.maxP99 = p99;
+  }
 
-    const { open, queued, state } = frame;
+  addLoad(side, frame, i) {
     let slots = 0;
     let busy = 0;
-    let hanging = 0;
     for (let k = 0; k < side.servers; k++) {
-      if (state[k] !== ABSENT) slots += side.slots[k];
-      const busyWorkers = Math.min(open[k] - queued[k], side.slots[k]);
+      const busyWorkers = countBusyWorkers(side, frame, k);
       busy += busyWorkers;
-      if (state[k] === HANGING) hanging += open[k];
-      side.longest[i] = Math.max(side.longest[i], open[k] - busyWorkers);
+      if (frame.state[k] !== ABSENT) slots += side.slots[k];
+      side.longest[i] = Math.max(side.longest[i], frame.open[k] - busyWorkers);
     }
     this.maxWaiting = Math.max(this.maxWaiting, side.longest[i]);
-    side.shares[i] = busy / (slots || 1);
-    const lastSecond = side.shares.subarray(Math.max(0, secondAgo + 1), i + 1);
-    side.busy[i] = sumOf(lastSecond) / lastSecond.length;
 
+    side.shares[i] = busy / (slots || 1);
+    const lastSecond = side.shares.subarray(Math.max(0, this.secondBefore(i) + 1), i + 1);
+    side.busy[i] = sumOf(lastSecond) / lastSecond.length;
+  }
+
+  addStuck(side, { open, state }, i) {
+    const time_s = (i + 1) * this.step_s;
     const isSwallowing = this.events.some(
-      event => swallowsRequests(event) && isActive(event, (i + 1) * this.step_s),
+      event => swallowsRequests(event) && isActive(event, time_s),
     );
+
+    const hanging = sumOf(open.filter((_, k) => state[k] === HANGING));
     // After the fault, a backlog with another cause must not count as stuck.
-    const lost = Math.min(
-      this.lostBacklog(side, i),
-      isSwallowing ? Infinity : side.stuckAfterFault,
-    );
+    const maxLost = isSwallowing ? Infinity : side.stuckAfterFault;
+    const lost = Math.min(this.lostBacklog(side, i), maxLost);
     side.stuck[i] = Math.min(side.in_flight[i], hanging || lost);
     if (isSwallowing) side.stuckAfterFault = side.stuck[i];
+
     // A request counts from the moment that it is stuck, because its timeout may be minutes away.
     // After the fault, `stuck` is only an estimate, whose noise would look like errors.
-    side.got_stuck[i] =
-      side.got_stuck[previous] + (isSwallowing ? side.stuck[i] - side.stuck[previous] : 0);
+    const previous = Math.max(0, i - 1);
+    const growth = isSwallowing ? side.stuck[i] - side.stuck[previous] : 0;
+    side.got_stuck[i] = side.got_stuck[previous] + growth;
+  }
 
-    const inLastSecond = column => column[i] - (column[secondAgo] ?? 0);
+  addErrorRate(side, i) {
+    const inLastSecond = column => column[i] - (column[this.secondBefore(i)] ?? 0);
     const gotStuck = Math.max(0, inLastSecond(side.got_stuck));
     const total = inLastSecond(side.ended) + gotStuck || 1;
+
     side.error_rate[i] = (inLastSecond(side.failed) + gotStuck) / total;
     side.stuck_rate[i] = gotStuck / total;
     this.maxErrorRate = Math.max(this.maxErrorRate, side.error_rate[i]);
-
-    this.addMessages(side, frame);
-    side.frames.push(frame);
   }
 
   /** Counts the messages of a new frame, and decides how many of its failed requests are drawn. */
@@ -201,6 +168,7 @@ class AnimationData {
   lostBacklog({ in_flight }, i) {
     const fault = this.events.find(swallowsRequests);
     if (!fault || fault.from_s > i * this.step_s) return 0;
+
     const before = fault.from_s ? in_flight[this.frame(fault.from_s)] : 0;
     const growth = in_flight[i] - before;
     return growth > SIGNIFICANT_DEVIATIONS * Math.sqrt(in_flight[i] + before) ? growth : 0;
@@ -226,9 +194,70 @@ class AnimationData {
       const counts = [count, ...(others.length ? others.map(other => other[i]) : [0])];
       return Math.max(...counts) - Math.min(...counts);
     });
+
     const widest = Math.max(...gaps);
     return widest ? (gaps.indexOf(widest) + 1) * this.step_s : this.duration_s;
   }
+}
+
+/** Returns the hue of each side: that of its policy, or else one that no other side has. */
+function chooseHues(sides) {
+  const policyHues = sides.map(side => POLICY_HUES.get(side.policy));
+  const freeHues = HUES.filter(hue => !policyHues.includes(hue));
+  return policyHues.map((hue, index) => hue ?? freeHues.shift() ?? HUES[index % HUES.length]);
+}
+
+/** Returns a side without frames. `description` is its entry in the `header`. */
+function createSide(header, description, hue) {
+  const { servers, nodes, view_stride, groups, zones } = header;
+  const slots = new Uint16Array(servers);
+  for (const { first, count, concurrency } of groups) slots.fill(concurrency, first, first + count);
+
+  const perFrame = () => new Float64Array(header.frames);
+  return {
+    ...description,
+    hue,
+    servers,
+    zones,
+    nodes,
+    view_stride,
+    /** The number of workers of each server. */
+    slots,
+    maxSlots: slots.reduce((max, count) => Math.max(max, count), 1),
+    frames: [],
+
+    /** The latency over the last second, in milliseconds. */
+    p50: perFrame(),
+    p99: perFrame(),
+    /** The requests that failed, and all requests that ended, up to the frame. */
+    failed: perFrame(),
+    ended: perFrame(),
+    /** The open requests, and those of them that wait at load balancers. */
+    in_flight: perFrame(),
+    held: perFrame(),
+    /** The open requests that wait in vain because of a hang or a partition. */
+    stuck: perFrame(),
+    /** The net growth of `stuck` during faults, up to the frame. */
+    got_stuck: perFrame(),
+    /** The fraction of the requests that failed or got stuck in the last second. */
+    error_rate: perFrame(),
+    /** The part of `error_rate` that got stuck. */
+    stuck_rate: perFrame(),
+    /** The utilization in the frame, and over the last second. */
+    shares: perFrame(),
+    busy: perFrame(),
+    /** The most requests that a server has beyond its busy workers. */
+    longest: perFrame(),
+
+    hasGossip: ['gossip', 'monitors'].includes(description.sharing),
+    maxDelay_s: 0,
+    /** The requests that were stuck in the latest frame of a hang or a partition. */
+    stuckAfterFault: 0,
+    /** The number of recorded messages so far, by their kind. */
+    messageCounts: MESSAGE_KINDS.map(() => 0),
+    /** The failed requests so far of each recorded node, and then of all the others. */
+    failedByNode: [],
+  };
 }
 
 function countBusyWorkers(side, { open, queued }, k) {

@@ -3,6 +3,8 @@
 
 /** The share of the requests that are slower than the p99. */
 const P99_TAIL = 0.01;
+/** With more requests in flight per worker, more of them wait than are in service. */
+const BACKLOG_PER_WORKER = 2;
 
 /**
  * Lists one value per side after a label. `{0}` stands for the first side's name, which is omitted
@@ -33,6 +35,7 @@ function describeMetrics(animation, index, i) {
     formatLatency(side, side.p50[i]),
     `${Math.round(side.busy[i] * 100)}%`,
   ];
+
   if (!isOutcome(animation, i)) {
     // If more than 1% of the requests are stuck, the p99 is one of them, and is still growing.
     const isStuck = side.stuck_rate[i] > P99_TAIL && side.p99[i] >= 0;
@@ -46,6 +49,7 @@ function describeMetrics(animation, index, i) {
       values: [p99, formatPercentage(side.error_rate[i]), formatCount(side.stuck[i]), ...others],
     };
   }
+
   const [arrived, ok, stuck, p99] = ['arrived', 'ok', 'in_flight', 'latency_ms_p99'].map(
     name => animation.results[index].metrics[name].mean,
   );
@@ -71,19 +75,18 @@ function describeOutcome({ results, warmup_s }) {
   const counts = values('arrived', 'ok', 'in_flight');
   const period = warmup_s ? ' after the warmup' : '';
   const requests = `${formatCount(Math.max(...counts.map(([arrived]) => arrived)))} requests${period}`;
+
   if (counts.every(([arrived, ok]) => arrived === ok)) {
     const latencies = values('latency_ms_mean', 'latency_ms_p99');
     const texts = latencies.map(pair => pair.map(ms => formatDuration(ms ?? NaN)).join(' / '));
     return listBySide(`None of the ${requests} failed. Mean / p99 latency`, texts);
   }
-  return listBySide(
-    `Result of ${requests}`,
-    counts.map(
-      ([arrived, ok, open]) =>
-        `${formatCount(arrived - ok - open)} failed` +
-        (open ? ` and ${formatCount(open)} stuck` : ''),
-    ),
-  );
+
+  const texts = counts.map(([arrived, ok, open]) => {
+    const failed = `${formatCount(arrived - ok - open)} failed`;
+    return open ? `${failed} and ${formatCount(open)} stuck` : failed;
+  });
+  return listBySide(`Result of ${requests}`, texts);
 }
 
 /**
@@ -91,42 +94,57 @@ function describeOutcome({ results, warmup_s }) {
  * for the names of the sides. It is empty if the scenario has no fault.
  */
 function describeMoment(animation, i) {
-  const { sides } = animation;
-  const time_s = (i + 1) * animation.step_s;
-  if (!animation.events.length) return '';
+  const { events, sides, step_s } = animation;
+  if (!events.length) return '';
   if (isOutcome(animation, i)) return describeOutcome(animation);
-  const newest = animation.events.findLast(event => event.from_s <= time_s);
-  if (!newest) return `The first fault begins at ${+animation.events[0].from_s.toFixed(1)} s.`;
+
+  const time_s = (i + 1) * step_s;
+  const newest = events.findLast(event => event.from_s <= time_s);
+  if (!newest) return `The first fault begins at ${+events[0].from_s.toFixed(1)} s.`;
+
   const event = withCurrentTargets(newest, sides[0], i);
   const hasNoTargets = event.among && !event.ids.length;
   const subject = hasNoTargets ? 'no server' : describeTargets(event);
   const isOne = hasNoTargets || event.kind === 'registry_crash' || countIds(event.ids) === 1;
-  const verb = isOne ? 'is' : 'are';
-  const what = `${capitalize(subject)} ${verb} ${isActive(event, time_s) ? describeEffect(event) : 'back to normal'}.`;
+  const state = isActive(event, time_s) ? describeEffect(event) : 'back to normal';
+  const fault = `${capitalize(subject)} ${isOne ? 'is' : 'are'} ${state}.`;
+
+  const effect =
+    describeBacklog(animation, event, i, isOne ? 'it' : 'them') ||
+    describeFailures(animation, event, i);
+  return effect ? `${fault} ${effect}` : fault;
+}
+
+/**
+ * Lists the requests in flight on the servers of a fault, to which `pronoun` refers. It is empty
+ * unless the requests pile up there on some side.
+ */
+function describeBacklog({ sides }, event, i, pronoun) {
+  if (event.of !== 'servers') return '';
+
   const sumOverTargets = column =>
     sumOf(event.ids.map(([first, last]) => sumOf(column.subarray(first, last + 1))));
-  if (event.of === 'servers') {
-    const open = sides.map(side => sumOverTargets(side.frames[i].open));
-    const slots = sumOverTargets(sides[0].slots);
-    if (Math.max(...open) > 2 * slots) {
-      return `${what} ${listBySide(
-        `Requests in flight ${verb === 'is' ? 'on it' : 'on them'}`,
-        open.map(formatCount),
-      )}`;
-    }
-  }
+  const open = sides.map(side => sumOverTargets(side.frames[i].open));
+  if (Math.max(...open) <= BACKLOG_PER_WORKER * sumOverTargets(sides[0].slots)) return '';
+  return listBySide(`Requests in flight on ${pronoun}`, open.map(formatCount));
+}
+
+/** Lists the requests that have failed or got stuck since a fault began, or is empty. */
+function describeFailures(animation, event, i) {
+  const { sides } = animation;
   // A node loses its requests at the very moment of its crash, which can be the end of a frame.
   const before = animation.frame(event.from_s - (event.kind === 'balancer_crash' ? 1e-3 : 0));
   const failed = sides.map(side => side.failed[i] - side.failed[before]);
+
   if (swallowsRequests(event)) {
-    const stuck = sides.map(side => formatCount(side.stuck[i]));
-    return `${what} ${listBySide(
-      'Requests since the fault',
-      failed.map((count, k) => `${formatCount(count)} failed and ${stuck[k]} stuck`),
-    )}`;
+    const texts = sides.map(
+      (side, index) =>
+        `${formatCount(failed[index])} failed and ${formatCount(side.stuck[i])} stuck`,
+    );
+    return listBySide('Requests since the fault', texts);
   }
-  if (!Math.max(...failed)) return what;
-  return `${what} ${listBySide('Failed requests since the fault', failed.map(formatCount))}`;
+  if (!Math.max(...failed)) return '';
+  return listBySide('Failed requests since the fault', failed.map(formatCount));
 }
 
 /**
@@ -142,6 +160,7 @@ function describeConvergence(animation, i) {
   );
   const isComplete = side.view_stride === 1 && side.nodes === nodes.length;
   if (!crash || other || !isComplete || side.nodes === 1 || isOutcome(animation, i)) return '';
+
   const running = nodes.filter(node => node.isRunning);
   const informed = running.filter(node =>
     expandIds(crash.ids).every(k => node.status(k) === BELIEVED_DOWN),
@@ -154,15 +173,18 @@ function describeCanvas(animation, side, i, node) {
   const { open, queued, nodes } = side.frames[i];
   const highest = open.reduce((highest, count) => Math.max(highest, count), 0);
   const k = open.indexOf(highest);
-  const failing = failingServers(animation, side, i).size;
+  const sentences = [
+    `Requests in flight per server with ${side.policy}.`,
+    `Server ${k} has the most: ${highest - queued[k]} in service and ${queued[k]} queued.`,
+  ];
+
   const isInView = nodes[node]?.isRunning && k % side.view_stride === 0;
-  const believed = isInView && believedState(side, nodes[node], k / side.view_stride);
-  return (
-    `Requests in flight per server with ${side.policy}. Server ${k} has the most: ` +
-    `${highest - queued[k]} in service and ${queued[k]} queued.` +
-    (believed
-      ? ` ${nodeName(node)} believes that it ${believed.isFull ? 'is full' : `has ${believed.load}`}.`
-      : '') +
-    (failing ? ` Failing servers: ${formatCount(failing)}.` : '')
-  );
+  if (isInView) {
+    const { isFull, load } = believedState(side, nodes[node], k / side.view_stride);
+    sentences.push(`${nodeName(node)} believes that it ${isFull ? 'is full' : `has ${load}`}.`);
+  }
+
+  const failing = failingServers(animation, side, i).size;
+  if (failing) sentences.push(`Failing servers: ${formatCount(failing)}.`);
+  return sentences.join(' ');
 }

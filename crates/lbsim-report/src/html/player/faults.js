@@ -56,11 +56,13 @@ const countPresent = ({ state }) => state.filter(value => value !== ABSENT).leng
  */
 function withCurrentTargets(event, { frames }, i) {
   if (event.kind !== 'restart') return event;
+
   const ids = [];
   for (const k of expandIds(event.ids).filter(k => frames[i].state[k])) {
     if (ids.at(-1)?.[1] === k - 1) ids.at(-1)[1] = k;
     else ids.push([k, k]);
   }
+
   // A server that the restart has stopped is absent from the frame, but still belongs to the fleet.
   const stopped = expandIds(ids).filter(k => frames[i].state[k] === ABSENT).length;
   return { ...event, ids, among: countPresent(frames[i]) + stopped };
@@ -86,9 +88,11 @@ function describeTargets({ kind, of, ids, among }) {
   const noun = of === 'balancers' ? 'load balancer' : 'server';
   const [[first, last] = []] = ids;
   const suffix = among ? ` of ${formatCount(among)}` : '';
+
   if (kind === 'reconnect') return `all connections${suffix}`;
   if (kind === 'spike') return 'requests';
   if (kind === 'registry_crash') return 'the registry';
+
   if (countIds(ids) === 1) return `${noun} ${first}${suffix}`;
   if (ids.length === 1 && countIds(ids) > 2) return `${noun}s ${first} to ${last}${suffix}`;
   if (countIds(ids) > 5) return `${formatCount(countIds(ids))} ${noun}s${suffix}`;

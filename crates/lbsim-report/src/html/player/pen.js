@@ -20,6 +20,7 @@ class Pen {
     const [pixelWidth, pixelHeight] = [width, height].map(length => Math.round(length * ratio));
     if (canvas.width !== pixelWidth || canvas.height !== pixelHeight)
       Object.assign(canvas, { width: pixelWidth, height: pixelHeight });
+
     Object.assign(this, { width, height, theme, context: canvas.getContext('2d') });
     this.context.setTransform(ratio, 0, 0, ratio, 0, 0);
     this.context.clearRect(0, 0, width, height);
@@ -41,11 +42,13 @@ class Pen {
     this.context.font = `${weight} ${size * this.theme.rem}px ${this.theme.font}`;
     const fits = text => this.context.measureText(text).width <= fit;
     const text = Array.isArray(texts) ? (texts.find(fits) ?? texts.at(-1)) : texts;
+
     this.context.textAlign = align;
     const half =
       align === 'center' ? Math.min(this.context.measureText(text).width, fit ?? Infinity) / 2 : 0;
     // Keep centered text inside the canvas.
     if (half) x = clamp(half, x, this.width - half);
+
     Object.assign(this.context, {
       strokeStyle: this.theme.page,
       lineWidth: halo,
@@ -88,6 +91,7 @@ class Pen {
       stripes.moveTo(x, 0);
       stripes.lineTo(x - this.height, this.height);
     }
+
     this.fill('red-pale', path);
     this.context.save();
     this.context.clip(path);

@@ -14,6 +14,14 @@ const LANE_HEIGHT = 1.5;
 const MAX_LANES = 8;
 /** The smallest size in pixels to which a text shrinks in order to fit. */
 const MIN_FONT_SIZE = 10;
+/** The most faults that get a label. */
+const MAX_LABELS = 50;
+/** While the animation plays, its texts change only at this interval, so that they can be read. */
+const TEXT_INTERVAL_MS = 200;
+/** The longest wait for a new animation to reach the time of the previous one. */
+const MAX_CATCH_UP_MS = 700;
+/** After a longer gap between two screen refreshes, as in a hidden tab, playback does not skip ahead. */
+const MAX_REFRESH_GAP_S = 0.1;
 const SPEEDS = [0.1, 0.5, 1, 2, 10];
 const PLAY_ICON = 'M4 2l10 6-10 6z';
 const PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
@@ -51,6 +59,21 @@ const PLAYER_HTML = `
     <div class="plot"><input type="range" min="0" aria-label="Simulated time"><div class="events"></div></div>
   </div>
   <p class="hidden" aria-live="polite"></p>`;
+
+/** The classes of the elements of `PLAYER_HTML` that the player changes. */
+const PARTS = [
+  'sentence',
+  'sides',
+  'view',
+  'key',
+  'play',
+  'clock',
+  'choice',
+  'line',
+  'plot',
+  'events',
+  'hidden',
+];
 
 const SIDE_HTML = `
   <header><h2></h2><p><span></span> <strong></strong></p></header>
@@ -98,70 +121,74 @@ function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+/** Removes children from the end of `parent`, or appends `create(position)`, until it has `count`. */
+function setChildCount(parent, count, create) {
+  while (parent.children.length > count) parent.lastChild.remove();
+  while (parent.children.length < count) parent.append(create(parent.children.length));
+}
+
 /** Reduces the font size of an element with a fixed height until its text fits. */
 function shrinkToFit(element) {
   element.style.fontSize = '';
   let size = parseFloat(getComputedStyle(element).fontSize);
-  while (element.scrollHeight > element.clientHeight && size > MIN_FONT_SIZE)
-    element.style.fontSize = `${(size -= 0.5)}px`;
+  while (element.scrollHeight > element.clientHeight && size > MIN_FONT_SIZE) {
+    size -= 0.5;
+    element.style.fontSize = `${size}px`;
+  }
+}
+
+/** Returns the HTML for an entry of the legend. `shape` is one of the `SHAPES`, and `style` a class. */
+function formatKeyEntry(shape, label, style = '') {
+  const path = `<path d="${SHAPES[shape]}"/>`;
+  const icon = `<svg class="${shape} ${style}" viewBox="-6 -6 12 12" aria-hidden="true">${path}</svg>`;
+  return `<span>${icon}${label}</span>`;
 }
 
 /** Shows `animation` at the simulated time `t`, in seconds. */
 class Player {
   constructor(element, options) {
-    // `selection` is the first and the last selected server. [0, -1] selects none.
-    Object.assign(this, {
-      element,
-      options,
-      t: 0,
-      animation: null,
-      drawings: [],
-      queueScale: 0,
-      selection: [0, -1],
-      selectedNode: null,
-    });
+    this.element = element;
+    this.options = options;
+    this.t = 0;
+    this.animation = null;
+    /** What `drawFleet` has returned for each side. */
+    this.drawings = [];
+    /** The length of a queue that has the full height. */
+    this.queueScale = 0;
+    /** The first and the last selected server. `[0, -1]` selects none. */
+    this.selection = [0, -1];
+    this.selectedNode = null;
     this.allowsMotion = !matchMedia('(prefers-reduced-motion: reduce)').matches;
 
     element.classList.add('animation', 'lbsim');
     element.innerHTML = PLAYER_HTML;
-    const names = [
-      'sentence',
-      'sides',
-      'view',
-      'key',
-      'play',
-      'clock',
-      'choice',
-      'line',
-      'plot',
-      'events',
-      'hidden',
-    ];
-    this.parts = Object.fromEntries(names.map(name => [name, element.querySelector(`.${name}`)]));
-
-    this.range = element.querySelector('input');
-    this.range.oninput = () => this.seek(Number(this.range.value));
-    this.parts.view.firstChild.onclick = () => this.options.onCrashNode(this.selectedNode);
-    this.parts.play.onclick = () => this.play(!this.isPlaying);
-    element.querySelectorAll('.step').forEach((button, index) => {
-      button.onclick = () => this.step(index ? 1 : -1);
-    });
-    this.parts.choice.append(
-      ...SPEEDS.map(speed => {
-        const button = document.createElement('button');
-        button.textContent = `${speed}×`;
-        button.onclick = () => this.setSpeed(speed);
-        return button;
-      }),
-    );
-
+    this.parts = Object.fromEntries(PARTS.map(name => [name, element.querySelector(`.${name}`)]));
+    this.initControls();
     this.setSpeed(1);
     this.play(this.allowsMotion);
-    (options.keys ?? element).addEventListener('keydown', event => this.handleKey(event));
+
     new ResizeObserver(() => this.refreshTheme()).observe(element);
-    matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () =>
-      this.refreshTheme(),
-    );
+    const darkScheme = matchMedia('(prefers-color-scheme: dark)');
+    darkScheme.addEventListener('change', () => this.refreshTheme());
+  }
+
+  initControls() {
+    const { element, options, parts } = this;
+    this.range = element.querySelector('input');
+    this.range.oninput = () => this.seek(Number(this.range.value));
+    parts.view.firstChild.onclick = () => options.onCrashNode(this.selectedNode);
+    parts.play.onclick = () => this.play(!this.isPlaying);
+    (options.keys ?? element).addEventListener('keydown', event => this.handleKey(event));
+
+    const [previous, next] = element.querySelectorAll('.step');
+    previous.onclick = () => this.step(-1);
+    next.onclick = () => this.step(1);
+
+    for (const speed of SPEEDS) {
+      const button = parts.choice.appendChild(document.createElement('button'));
+      button.textContent = `${speed}×`;
+      button.onclick = () => this.setSpeed(speed);
+    }
   }
 
   /**
@@ -175,20 +202,25 @@ class Player {
     const reader = new StreamReader(source);
     const animation = new AnimationData(JSON.parse(await reader.line()));
     if (this.element.dataset.colors) this.useColors(animation.sides);
-    const deadline = performance.now() + 700;
+
+    const deadline = performance.now() + MAX_CATCH_UP_MS;
     const framesPerSecond = Math.min(animation.frames, Math.ceil(1 / animation.step_s));
+    const isReady = () =>
+      animation.framesLoaded >= framesPerSecond &&
+      (animation.end_s >= this.t || performance.now() > deadline);
+
     animation.shown = new Promise((resolve, reject) => {
-      const begin = () => resolve(animation === this.animation || this.activate(animation));
-      animation.complete = animation.read(reader, framesLoaded => {
+      const begin = () => {
+        if (animation !== this.animation) this.activate(animation);
+        resolve();
+      };
+      animation.complete = animation.read(reader, () => {
         if (animation === this.animation) this.requestDraw();
-        else if (
-          framesLoaded >= framesPerSecond &&
-          (animation.end_s >= this.t || performance.now() > deadline)
-        )
-          begin();
+        else if (isReady()) begin();
       });
       animation.complete.then(begin, reject);
     });
+
     // The caller handles errors. The player shows the frames that have arrived.
     animation.shown.catch(() => {});
     animation.complete.then(
@@ -203,6 +235,7 @@ class Player {
     this.parts.hidden.textContent = '';
     if (!animation.sides.some(side => side.frames[0].nodes[this.selectedNode]))
       this.selectedNode = null;
+
     this.showSides();
     this.showEvents();
     this.refreshTheme();
@@ -215,56 +248,68 @@ class Player {
     this.requestDraw();
   }
 
+  /** Gives each side of the animation a section. Existing sections stay, with their keyboard focus. */
   showSides() {
-    const { sides } = this.parts;
-    const { onPolicy } = this.options;
-    this.parts.key.className = `key ${this.animation.sides[0].hue}`;
-    this.element.classList.toggle('has-faults', this.animation.events.length > 0);
-    this.element.classList.toggle('has-stuck', this.animation.canGetStuck);
-    while (sides.children.length > this.animation.sides.length) sides.lastChild.remove();
-    while (sides.children.length < this.animation.sides.length) {
-      const index = sides.children.length;
-      const side = sides.appendChild(document.createElement('section'));
-      side.innerHTML = SIDE_HTML;
-      side.querySelector('h2').onclick = () => this.options.onPolicy?.(index);
-      this.enableSelection(side.querySelector('canvas'), index);
-    }
-    this.animation.sides.forEach(({ policy, hue, about, lacks_reports }, index) => {
-      sides.children[index].className = `side ${hue}`;
-      const heading = sides.children[index].querySelector('h2');
-      if (!heading.querySelector('button') === Boolean(onPolicy)) {
-        heading.replaceChildren(...(onPolicy ? [document.createElement('button')] : []));
-      }
-      const buttons = sides.children[index].querySelector('.nodes');
-      const { length } = this.animation.sides[index].frames[0].nodes;
-      // Buttons that stay keep the keyboard focus.
-      while (buttons.children.length > length) buttons.lastChild.remove();
-      while (buttons.children.length < length) {
-        const node = buttons.children.length;
-        const button = buttons.appendChild(document.createElement('button'));
-        button.ariaLabel = button.title = `Show the view of load balancer ${node}`;
-        button.onclick = () => this.selectNode(node === this.selectedNode ? null : node);
-      }
-      const title = heading.querySelector('button') ?? heading;
-      title.replaceChildren(...withBreakPoints(policy));
-      const [description, caveat] = sides.children[index].querySelector('p').children;
-      description.textContent = about;
-      caveat.textContent = lacks_reports ? 'Here, it gets no load reports.' : '';
+    const { animation, element, parts } = this;
+    parts.key.className = `key ${animation.sides[0].hue}`;
+    element.classList.toggle('has-faults', animation.events.length > 0);
+    element.classList.toggle('has-stuck', animation.canGetStuck);
+
+    setChildCount(parts.sides, animation.sides.length, index => this.createSection(index));
+    animation.sides.forEach((side, index) => {
+      const section = parts.sides.children[index];
+      section.className = `side ${side.hue}`;
+      this.showHeader(section, side);
+
+      const nodeCount = side.frames[0].nodes.length;
+      setChildCount(section.querySelector('.nodes'), nodeCount, node =>
+        this.createNodeButton(node),
+      );
     });
+  }
+
+  createSection(index) {
+    const section = document.createElement('section');
+    section.innerHTML = SIDE_HTML;
+    section.querySelector('h2').onclick = () => this.options.onPolicy?.(index);
+    this.enableSelection(section.querySelector('canvas'), index);
+    return section;
+  }
+
+  /** Returns the invisible button that covers a load balancer on the canvas. */
+  createNodeButton(node) {
+    const button = document.createElement('button');
+    button.ariaLabel = button.title = `Show the view of load balancer ${node}`;
+    button.onclick = () => this.selectNode(node === this.selectedNode ? null : node);
+    return button;
+  }
+
+  /** Shows the name and the description of a policy. The name is a button if it can be changed. */
+  showHeader(section, { policy, about, lacks_reports }) {
+    const heading = section.querySelector('h2');
+    if (!this.options.onPolicy) heading.replaceChildren();
+    else if (!heading.querySelector('button'))
+      heading.replaceChildren(document.createElement('button'));
+    const title = heading.querySelector('button') ?? heading;
+    title.replaceChildren(...withBreakPoints(policy));
+
+    const [description, caveat] = section.querySelector('p').children;
+    description.textContent = about;
+    caveat.textContent = lacks_reports ? 'Here, it gets no load reports.' : '';
   }
 
   /** Creates the labels of the faults below the timeline. */
   showEvents() {
     const { onFault } = this.options;
-    this.parts.events.replaceChildren(
-      ...this.animation.events.slice(0, 50).map(event => {
-        const label = document.createElement(onFault ? 'button' : 'span');
-        label.textContent = `${capitalize(describeTargets(event))}: ${describeEffect(event)}${event.kind === 'restart' ? ' in turn' : ''}`;
-        label.title = event.text;
-        label.onclick = () => onFault?.(event);
-        return label;
-      }),
-    );
+    this.parts.events.replaceChildren();
+    for (const event of this.animation.events.slice(0, MAX_LABELS)) {
+      const label = document.createElement(onFault ? 'button' : 'span');
+      const order = event.kind === 'restart' ? ' in turn' : '';
+      label.textContent = `${capitalize(describeTargets(event))}: ${describeEffect(event)}${order}`;
+      label.title = event.text;
+      label.onclick = () => onFault?.(event);
+      this.parts.events.append(label);
+    }
   }
 
   /**
@@ -278,6 +323,7 @@ class Player {
     const { rem } = this.theme;
     const { clientWidth: width } = this.parts.plot;
     const x = time_s => width * Math.min(1, time_s / duration_s);
+
     const laneEnds = [];
     const lanes = [...this.parts.events.children].map((label, index) => {
       const event = events[index];
@@ -286,11 +332,13 @@ class Player {
       const freeLane = laneEnds.findIndex(end => end <= fittedLeft());
       const lane = freeLane < 0 ? Math.min(MAX_LANES, laneEnds.length) : freeLane;
       label.classList.toggle('mark', lane === MAX_LANES);
+
       const left = fittedLeft();
       laneEnds[lane] = Math.max(left + label.offsetWidth + rem / 2, x(endOf(event, duration_s)));
       Object.assign(label.style, { left: `${left}px`, top: `${LANE_HEIGHT * lane}rem` });
       return lane;
     });
+
     this.parts.line.style.setProperty('--labels', `${LANE_HEIGHT * laneEnds.length}rem`);
     return lanes;
   }
@@ -310,6 +358,7 @@ class Player {
       from ??= to;
       this.options.onServers(Math.min(from[0], to[0]), Math.max(from[1], to[1]));
     };
+
     canvas.onpointerdown = event => {
       if (!this.options.onServers) return;
       canvas.setPointerCapture(event.pointerId);
@@ -328,9 +377,11 @@ class Player {
   play(isPlaying) {
     if (isPlaying && this.animation && this.t >= this.animation.duration_s) this.t = 0;
     Object.assign(this, { isPlaying, previousTick: null, lastTextUpdate: null });
+
     const { play, hidden, sentence, sides } = this.parts;
     play.querySelector('path').setAttribute('d', isPlaying ? PAUSE_ICON : PLAY_ICON);
     play.setAttribute('aria-label', isPlaying ? 'Pause' : 'Play');
+
     if (!isPlaying && this.animation) {
       this.draw(performance.now());
       const fleets = [...sides.querySelectorAll('canvas')].map(canvas => canvas.ariaLabel);
@@ -365,6 +416,7 @@ class Player {
       'input:not(.plot input), select, [contenteditable], dialog',
     );
     if (!this.animation || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+
     const action = {
       ' ': () => this.play(!this.isPlaying),
       ',': () => this.step(-1),
@@ -373,6 +425,7 @@ class Player {
       ArrowRight: () => this.seek(this.t + 1),
     }[event.key];
     if (!action || (event.key === ' ' && event.target.closest('button'))) return;
+
     event.preventDefault();
     action();
   }
@@ -384,19 +437,25 @@ class Player {
     this.frameRequest ??= requestAnimationFrame(now => {
       this.frameRequest = null;
       if (!this.animation) return;
+
       if (this.isPlaying) {
-        const elapsed_s = Math.min(0.1, (now - (this.previousTick ?? now)) / 1000) * this.speed;
-        this.previousTick = now;
-        if (this.t < this.animation.end_s)
-          this.t = Math.min(this.animation.end_s, this.t + elapsed_s);
-        if (this.t >= this.animation.duration_s) {
-          if (this.options.loops) this.seek(0);
-          else this.play(false);
-        }
+        this.advance(now);
         this.requestDraw();
       }
       this.draw(now);
     });
+  }
+
+  /** Moves the simulated time on to the screen refresh at `now`, as far as frames have arrived. */
+  advance(now) {
+    const { end_s, duration_s } = this.animation;
+    const gap_s = Math.min(MAX_REFRESH_GAP_S, (now - (this.previousTick ?? now)) / 1000);
+    this.previousTick = now;
+    if (this.t < end_s) this.t = Math.min(end_s, this.t + gap_s * this.speed);
+
+    if (this.t < duration_s) return;
+    if (this.options.loops) this.seek(0);
+    else this.play(false);
   }
 
   /** Gives each side the color in `data-colors`, which its policy has in the figures of a report. */
@@ -404,13 +463,13 @@ class Player {
     const colors = this.element.dataset.colors.split(' ');
     sides.forEach(({ policy, hue }, index) => {
       if (POLICY_HUES.has(policy)) return;
+
       const mix = (percent, other) => `color-mix(in srgb, ${colors[index]} ${percent}%, ${other})`;
-      for (const [name, light, dark] of [
-        [hue, colors[index], mix(65, 'white')],
-        [`${hue}-text`, mix(65, 'black'), mix(40, 'white')],
-        [`${hue}-pale`, mix(35, 'white'), mix(60, 'black')],
-      ])
+      const setColor = (name, light, dark) =>
         this.element.style.setProperty(`--${name}`, `light-dark(${light}, ${dark})`);
+      setColor(hue, colors[index], mix(65, 'white'));
+      setColor(`${hue}-text`, mix(65, 'black'), mix(40, 'white'));
+      setColor(`${hue}-pale`, mix(35, 'white'), mix(60, 'black'));
     });
     this.refreshTheme();
   }
@@ -423,140 +482,159 @@ class Player {
       font: style.fontFamily,
       rem: parseFloat(getComputedStyle(document.documentElement).fontSize),
     };
+
     const sideColors = HUES.flatMap(hue => [hue, `${hue}-text`, `${hue}-pale`]);
     for (const name of [...COLORS, ...sideColors]) {
       probe.style.color = `var(--${name})`;
       this.theme[name] = style.color;
     }
     probe.remove();
+
     this.lastTextUpdate = this.lanes = null;
     this.requestDraw();
   }
 
+  /** Draws the current moment. `now` is the time of the screen refresh, in milliseconds. */
   draw(now) {
-    const { animation, theme, parts, range } = this;
+    const { animation, parts } = this;
     const t = Math.min(this.t, animation.end_s);
     const i = animation.frame(t);
-    // While playing, text changes only five times per second, so that it can be read. The number of
-    // load balancers that know of a crash cannot wait, because the picture shows it too.
+
+    // The number of load balancers that know of a crash cannot wait for the next update of the texts,
+    // because the picture shows it too.
     const convergence = describeConvergence(animation, i);
     const updatesText =
       !this.isPlaying ||
       !this.lastTextUpdate ||
-      now - this.lastTextUpdate > 200 ||
+      now - this.lastTextUpdate > TEXT_INTERVAL_MS ||
       convergence !== this.convergence;
     if (updatesText) {
       Object.assign(this, { lastTextUpdate: now, convergence });
       this.element.classList.toggle('has-view', this.selectedNode !== null);
       this.showSentence(describeMoment(animation, i) + convergence);
       this.options.onFrame?.(animation, i);
+      animation.sides.forEach((_, index) => this.showMetrics(index, i));
     }
+
     this.queueScale = Math.max(this.queueScale, animation.maxWaiting);
-    if (
-      updatesText ||
-      animation.sides.some(side => side.servers <= MAX_SMOOTH_SERVERS) ||
-      i !== this.drawnFrame
-    ) {
-      this.drawings = animation.sides.map((_, index) => this.drawSide(index, i, t, updatesText));
+    const isSmooth = animation.servers <= MAX_SMOOTH_SERVERS;
+    if (updatesText || isSmooth || i !== this.drawnFrame) {
+      this.drawings = animation.sides.map((_, index) => this.drawSide(index, i, t));
       this.drawnFrame = i;
     }
+
     if (updatesText) {
-      this.showNotes(i);
+      animation.sides.forEach((_, index) => this.placeNodeButtons(index));
+      this.showView(i);
+      this.showKey();
       // These texts change during playback, which must not move the picture or the controls.
       [parts.sentence, parts.view, parts.key].forEach(shrinkToFit);
     }
-    const progress =
-      animation.framesLoaded < animation.frames
-        ? `, ${Math.floor(animation.end_s)} s simulated`
-        : '';
-    setText(parts.clock, `${t.toFixed(2)} s of ${+animation.duration_s.toFixed(2)} s${progress}`);
-    Object.assign(range, { max: animation.duration_s, step: animation.step_s, value: t });
-    range.setAttribute('aria-valuetext', `${t.toFixed(1)} seconds`);
-    this.lanes ??= this.placeEvents();
-    const { offsetLeft: left, clientWidth: width } = parts.plot;
-    const pen = new Pen(parts.line.querySelector('canvas'), theme);
-    drawTimeline(pen, animation, t, left, left + width, this.lanes);
+    this.showTime(t);
+  }
+
+  /** Shows the numbers below a side, and the text alternative of its canvas. */
+  showMetrics(index, i) {
+    const { animation, selectedNode } = this;
+    const side = animation.sides[index];
+    const section = this.parts.sides.children[index];
+    const { labels, values, errorRate } = describeMetrics(animation, index, i);
+
+    labels.forEach((label, metric) => setText(section.querySelectorAll('dt')[metric], label));
+    section.querySelectorAll('dd').forEach((cell, metric) => setText(cell, values[metric]));
+    section.querySelector('.errors').classList.toggle('alarm', errorRate > 0);
+    section.querySelector('.stuck').classList.toggle('alarm', side.stuck[i] > 0);
+    section.querySelector('canvas').ariaLabel = describeCanvas(animation, side, i, selectedNode);
   }
 
   /** Draws one side. Returns what `drawFleet` does. */
-  drawSide(index, i, t, updatesText) {
-    const { animation, theme } = this;
-    const side = animation.sides[index];
-    const element = this.parts.sides.children[index];
-    const canvas = element.querySelector('canvas');
-    if (updatesText) {
-      const { labels, values, errorRate } = describeMetrics(animation, index, i);
-      labels.forEach((label, k) => setText(element.querySelectorAll('dt')[k], label));
-      element.querySelectorAll('dd').forEach((cell, k) => setText(cell, values[k]));
-      element.querySelector('.errors').classList.toggle('alarm', errorRate > 0);
-      element.querySelector('.stuck').classList.toggle('alarm', side.stuck[i] > 0);
-      canvas.setAttribute('aria-label', describeCanvas(animation, side, i, this.selectedNode));
-    }
-    const drawing = drawFleet(new Pen(canvas, theme), animation, index, i, {
-      ...this,
-      t,
-      showsMessages: this.allowsMotion || !this.isPlaying,
-    });
-    if (updatesText) {
-      element.querySelectorAll('.nodes button').forEach((button, node) => {
-        const [left, top, width, height] = ['x', 'y', 'width', 'height'].map(
-          name => `${drawing.boxes[node][name]}px`,
-        );
-        Object.assign(button.style, { left, top, width, height });
-        button.ariaPressed = node === this.selectedNode;
-      });
-    }
-    return drawing;
+  drawSide(index, i, t) {
+    const { speed, queueScale, selection, selectedNode } = this;
+    const showsMessages = this.allowsMotion || !this.isPlaying;
+    const moment = { t, speed, queueScale, selection, selectedNode, showsMessages };
+
+    const canvas = this.parts.sides.children[index].querySelector('canvas');
+    return drawFleet(new Pen(canvas, this.theme), this.animation, index, i, moment);
   }
 
-  /** Shows the line about the selected load balancer, and the legend. */
-  showNotes(i) {
-    const { animation, selectedNode } = this;
-    const { sides } = animation;
-    const [crash, text] = this.parts.view.children;
-    const partial = sides.find(side => side.nodes > side.frames[i].nodes.length);
-    const drawn =
-      partial &&
-      `${partial.frames[i].nodes.length} of ${formatCount(partial.nodes)} load balancers are drawn. `;
-    setText(text, (drawn ?? '') + describeView(animation, i, selectedNode));
-    setText(crash, selectedNode === null ? '' : `Crash ${nodeName(selectedNode)}`);
-    crash.hidden = !this.options.onCrashNode || !sides[0].frames[i].nodes[selectedNode];
-    crash.disabled = !sides[0].frames[i].nodes[selectedNode]?.isRunning;
+  /** Moves the buttons of a side onto the load balancers that were drawn last. */
+  placeNodeButtons(index) {
+    const buttons = this.parts.sides.children[index].querySelectorAll('.nodes button');
+    buttons.forEach((button, node) => {
+      const { x, y, width, height } = this.drawings[index].boxes[node];
+      Object.assign(button.style, {
+        left: `${x}px`,
+        top: `${y}px`,
+        width: `${width}px`,
+        height: `${height}px`,
+      });
+      button.ariaPressed = node === this.selectedNode;
+    });
+  }
 
+  /** Shows the time `t` on the clock, on the slider and in the timeline. */
+  showTime(t) {
+    const { animation, parts, range } = this;
+    const isLoading = animation.framesLoaded < animation.frames;
+    const progress = isLoading ? `, ${Math.floor(animation.end_s)} s simulated` : '';
+    setText(parts.clock, `${t.toFixed(2)} s of ${+animation.duration_s.toFixed(2)} s${progress}`);
+
+    Object.assign(range, { max: animation.duration_s, step: animation.step_s, value: t });
+    range.setAttribute('aria-valuetext', `${t.toFixed(1)} seconds`);
+
+    this.lanes ??= this.placeEvents();
+    const { offsetLeft: left, clientWidth: width } = parts.plot;
+    const pen = new Pen(parts.line.querySelector('canvas'), this.theme);
+    drawTimeline(pen, animation, t, left, left + width, this.lanes);
+  }
+
+  /** Shows the line about the selected load balancer, with the button that crashes it. */
+  showView(i) {
+    const { animation, selectedNode } = this;
+    const [crash, text] = this.parts.view.children;
+    setText(text, describeDrawnNodes(animation, i) + describeView(animation, i, selectedNode));
+
+    const node = animation.sides[0].frames[i].nodes[selectedNode];
+    setText(crash, selectedNode === null ? '' : `Crash ${nodeName(selectedNode)}`);
+    crash.hidden = !this.options.onCrashNode || !node;
+    crash.disabled = !node?.isRunning;
+  }
+
+  /** Shows the legend of the marks that the animation has. */
+  showKey() {
+    const { animation } = this;
     const perDot = requestsPerDot(animation, this.speed);
     const [{ perBlock }] = this.drawings;
-    const hasFailures = sides.some(side => side.failed[animation.framesLoaded - 1]);
+    const queued = perBlock > 1 ? `1 block = ${formatCount(perBlock)} queued` : 'queued';
+    const hasFullBars = this.drawings.some(drawing => drawing.hasFullBars);
+    const hasFailures = animation.sides.some(side => side.failed[animation.framesLoaded - 1]);
+
     const entries = [
-      ['dot', `1 dot = ${pluralize(perDot, 'request')}`, true],
-      ['square pale', 'in service', true],
-      ['square', perBlock > 1 ? `1 block = ${formatCount(perBlock)} queued` : 'queued', true],
-      ['square full', 'looks full', this.drawings.some(drawing => drawing.hasFullBars)],
-      ['cross', 'failure', hasFailures || animation.hasMessages(FAILURE)],
-      ['heart', 'heartbeat', animation.hasMessages(HEARTBEAT)],
-      ['ring', 'health check', animation.hasMessages(HEALTH_CHECK)],
-      ['diamond', 'gossip', animation.hasMessages(GOSSIP)],
-      ['alert', 'crash report', animation.hasMessages(DOWN_REPORT)],
+      formatKeyEntry('dot', `1 dot = ${pluralize(perDot, 'request')}`),
+      formatKeyEntry('square', 'in service', 'pale'),
+      formatKeyEntry('square', queued),
+      hasFullBars && formatKeyEntry('square', 'looks full', 'full'),
+      (hasFailures || animation.hasMessages(FAILURE)) && formatKeyEntry('cross', 'failure'),
+      animation.hasMessages(HEARTBEAT) && formatKeyEntry('heart', 'heartbeat'),
+      animation.hasMessages(HEALTH_CHECK) && formatKeyEntry('ring', 'health check'),
+      animation.hasMessages(GOSSIP) && formatKeyEntry('diamond', 'gossip'),
+      animation.hasMessages(DOWN_REPORT) && formatKeyEntry('alert', 'crash report'),
     ];
-    const icon = name =>
-      `<svg class="${name}" viewBox="-6 -6 12 12" aria-hidden="true"><path d="${SHAPES[name.split(' ')[0]]}"/></svg>`;
-    const html = entries
-      .map(([name, label, isShown]) => (isShown ? `<span>${icon(name)}${label}</span>` : ''))
-      .join('');
+    const html = entries.filter(Boolean).join('');
     if (html !== this.keyHtml) this.parts.key.innerHTML = this.keyHtml = html;
   }
 
   /** Shows a sentence, with `{0}`, `{1}` and so on replaced by the names of the sides. */
   showSentence(text) {
+    const createName = ({ hue, policy }) =>
+      Object.assign(document.createElement('b'), { className: hue, textContent: policy });
+
+    // Every second part is the number of a side.
+    const parts = text.split(/\{(\d+)\}/);
     this.parts.sentence.replaceChildren(
-      ...text.split(/\{(\d+)\}/).map((part, index) => {
-        if (index % 2 === 0) return part;
-        const name = document.createElement('b');
-        Object.assign(name, {
-          className: this.animation.sides[part].hue,
-          textContent: this.animation.sides[part].policy,
-        });
-        return name;
-      }),
+      ...parts.map((part, position) =>
+        position % 2 ? createName(this.animation.sides[part]) : part,
+      ),
     );
   }
 }

@@ -24,31 +24,37 @@ function drawFleet(pen, animation, index, i, moment) {
   const { rem } = pen.theme;
   pen.width = Math.max(pen.width, rem * MIN_PICTURE_SIZE);
   pen.height = Math.max(pen.height, rem * MIN_PICTURE_SIZE);
+
   const side = animation.sides[index];
   const node = side.frames[i].nodes[moment.selectedNode] ? moment.selectedNode : null;
   const margin = node === null ? 0 : rem * VIEW_LABEL_WIDTH;
   const bottom = pen.height - (node === null ? 0 : rem * VIEW_HEIGHT);
   pen.indent(margin);
+
   const { boxes, registry } = layoutNodes(pen, animation, side, i);
   const area = { top: boxes[0].y + boxes[0].height, bottom };
   const drawServers = side.servers < MIN_OVERVIEW_SERVERS ? drawColumns : drawOverview;
   const drawTraffic = (laneBottom, serverPoint) =>
     moment.showsMessages &&
     drawMessages(pen, animation, side, { boxes, registry, laneBottom, serverPoint }, moment);
+
   // All sides share this scale. Its minimum keeps a few queued requests from looking like many.
   const queueScale = Math.max(moment.queueScale, 2 * side.maxSlots);
   const options = { ...moment, queueScale, node, area, drawTraffic };
   const { serversAt, perBlock } = drawServers(pen, animation, index, i, options);
+
   drawNodes(pen, animation, side, i, boxes, node);
   if (registry) drawRegistry(pen, animation, i, registry, boxes);
   const { hasFullBars } =
     node === null
       ? {}
       : drawView(pen, animation, side, i, node, bottom + 1, side.maxSlots + queueScale);
+
   if (side.held[i]) {
     const held = `${formatCount(side.held[i])} queued at load balancers`;
     pen.write(held, pen.width, area.top + rem, { align: 'right', color: 'ink', halo: 6 });
   }
+
   return {
     boxes: boxes.map(box => ({ ...box, x: box.x + margin })),
     perBlock,
@@ -79,7 +85,8 @@ function drawColumns(pen, animation, index, i, { t, queueScale, selection, area,
 
   drawColumnBlocks(pen, side, frame, [...failingServers(animation, side, i)], layout);
   drawQueueLengths(pen, side, frame, queueScale, layout);
-  drawServerLabels(pen, animation, side, i, t, pitch, baseline);
+  drawServerLabels(pen, side, layout);
+  drawFaultLabels(pen, animation, side, i, t, layout);
   if (area.bottom < pen.height)
     pen.write('Server', -rem * VIEW_LABEL_WIDTH, baseline + rem * 1.1, { size: 0.78 });
   drawSelectedColumns(pen, selection, layout);
@@ -238,45 +245,48 @@ function drawSelectedColumns(pen, [first, last], { pitch, baseline }) {
   pen.outline('soft', box);
 }
 
-/** Draws the server numbers, the zones and the active faults below the columns. */
-function drawServerLabels(pen, { events }, side, i, t, pitch, baseline) {
-  const {
-    width,
-    theme: { rem },
-  } = pen;
+/** Draws the server numbers and the zones below the columns. */
+function drawServerLabels(pen, side, { pitch, baseline }) {
+  const { width } = pen;
+  const { rem } = pen.theme;
   pen.bar('line', 0, baseline + 1, width, 1);
+
   const size = pitch < 22 ? 0.68 : 0.78;
   const stride = roundUpNice((rem * 1.5 * size) / pitch);
   for (let k = 0; k < side.servers; k += stride) {
     pen.write(k, (k + 0.5) * pitch, baseline + rem * 1.1, { align: 'center', size });
   }
+
   for (const { name, first } of side.zones) {
     pen.bar('line', first * pitch, baseline, 1, rem * 2.4);
     pen.write(name, first * pitch + 4, baseline + rem * 2.15, { size: 0.8 });
   }
-  const active = events.filter(event => event.of === 'servers' && isActive(event, t));
-  const labels = active
-    .map(event => withCurrentTargets(event, side, i))
-    .filter(({ ids }) => ids.length)
-    .map(event => {
-      const color = PLANNED_CHANGES.includes(event.kind) ? 'ink' : 'red';
-      for (const [first, last] of event.ids)
-        pen.bar(color, first * pitch + 1, baseline + 1, (last + 1 - first) * pitch - 2, 2);
-      const middle = ((event.ids[0][0] + event.ids.at(-1)[1] + 1) / 2) * pitch;
-      return [middle, describeEffect(event), color];
-    });
-  // The approximate right edge of the previous label.
-  let end = 0;
-  for (const [middle, text, color] of labels.sort(([a], [b]) => a - b)) {
-    const half = text.length * rem * 0.24;
-    if (middle - half < end && end) continue;
-    pen.write(text, middle, baseline + rem * 2.15, {
-      align: 'center',
-      color,
-      size: 0.8,
-      weight: 650,
-    });
-    end = Math.max(middle, half) + half;
+}
+
+/** Underlines the servers that have a fault at time `t`, and names each fault if there is room. */
+function drawFaultLabels(pen, { events }, side, i, t, { pitch, baseline }) {
+  const { rem } = pen.theme;
+  const labels = [];
+  for (const active of events.filter(event => event.of === 'servers' && isActive(event, t))) {
+    const event = withCurrentTargets(active, side, i);
+    if (!event.ids.length) continue;
+
+    const color = PLANNED_CHANGES.includes(event.kind) ? 'ink' : 'red';
+    for (const [first, last] of event.ids)
+      pen.bar(color, first * pitch + 1, baseline + 1, (last + 1 - first) * pitch - 2, 2);
+    const middle = ((event.ids[0][0] + event.ids.at(-1)[1] + 1) / 2) * pitch;
+    labels.push({ middle, text: describeEffect(event), color });
+  }
+
+  let previousEnd = 0;
+  for (const { middle, text, color } of labels.sort((a, b) => a.middle - b.middle)) {
+    // An estimate of the width is enough to keep the labels apart.
+    const halfWidth = text.length * rem * 0.24;
+    if (previousEnd && middle - halfWidth < previousEnd) continue;
+
+    const style = { align: 'center', color, size: 0.8, weight: 650 };
+    pen.write(text, middle, baseline + rem * 2.15, style);
+    previousEnd = Math.max(middle, halfWidth) + halfWidth;
   }
 }
 
@@ -298,9 +308,11 @@ function drawOverview(
   const room = area.bottom - area.top;
   const top = area.top + room * 0.22;
   const end = area.bottom - (node === null ? Math.max(rem * 3, room * 0.27) : rem * 1.3);
+
   const tiles = drawTiles(pen, animation, index, i, top, end - top - rem * 1.2, selection);
   // Messages end above the column of their tile, so that they hide no tile.
   drawTraffic(top - 6, k => [tiles.centerOf(k)[0], top - 4]);
+
   if (node === null)
     drawProfile(pen, animation, index, i, end + rem * 1.3, area.bottom, maxSlots + queueScale);
   else
@@ -310,14 +322,13 @@ function drawOverview(
 
 /** Draws the open requests of each server as an area, with the busiest server on the left. */
 function drawProfile(pen, animation, index, i, top, baseline, max) {
-  const {
-    width,
-    theme: { rem },
-  } = pen;
+  const { width } = pen;
+  const { rem } = pen.theme;
   const { hue, maxSlots, frames } = animation.sides[index];
   const { open, state } = frames[i];
   const sorted = open.slice().sort().reverse();
   const n = sorted.length;
+
   const y = count => baseline - ((baseline - top) * count) / max;
   for (const [color, limit] of [
     [hue, max],
@@ -331,12 +342,14 @@ function drawProfile(pen, animation, index, i, top, baseline, max) {
     path.lineTo(width, baseline);
     pen.fill(color, path);
   }
+
   const highest = `max ${formatCount(sorted[0])}`;
   const titles = [
     `Requests in flight per server, highest first (${highest})`,
     `Requests per server (${highest})`,
   ];
   pen.write(titles, 0, top - rem * 0.3, { size: 0.78, fit: width });
+
   const idle = open.reduce((sum, count, k) => sum + (count + state[k] === 0), 0);
   if (idle > n / 50)
     pen.write(`${formatCount(idle)} idle`, width, baseline - rem * 0.45, { align: 'right' });

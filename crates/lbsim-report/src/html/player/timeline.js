@@ -27,9 +27,11 @@ function timelineCharts(animation) {
     share: 1,
     isFilled: true,
   });
+
   const maxRate = roundUpEven(100 * maxErrorRate) / 100;
   const errorTitle = canGetStuck ? 'Failed or stuck requests' : 'Error rate';
   const errors = linear(errorTitle, 'error_rate', maxRate, rate => `${+(100 * rate).toFixed(1)}%`);
+
   const maxLatency = roundUpEven(maxP99);
   const latencyTitle = maxErrorRate ? 'p99 of successes and timeouts' : 'p99 latency';
   const latency = { ...linear(latencyTitle, 'p99', maxLatency, formatDuration), isFilled: false };
@@ -54,6 +56,7 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
   const bottom = lanesTop - rem * 1.5;
   const titleHeight = rem * 1.5;
   const x = time_s => left + ((right - left) * time_s) / animation.duration_s;
+
   animation.events.forEach((event, index) => {
     const from = x(event.from_s);
     const width = Math.max(4, x(endOf(event, animation.duration_s)) - from);
@@ -61,6 +64,7 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
     if (index < lanes.length)
       pen.bar('soft', from, lanesTop + laneHeight * lanes[index], width - 1, 3);
   });
+
   const charts = timelineCharts(animation);
   const unit = (bottom - charts.length * titleHeight) / sumOf(charts.map(chart => chart.share));
   let baseline = 0;
@@ -77,6 +81,7 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
     drawScale(pen, chart, y, left, right);
     animation.sides.forEach((_, index) => drawSeries(pen, animation, index, chart, t, x, y));
   }
+
   const stride = roundUpNice((rem * 3.2 * animation.duration_s) / (right - left));
   for (let second = 0; second <= animation.duration_s; second += stride)
     pen.write(`${second} s`, x(second), lanesTop - rem * 0.4, { align: 'center', size: 0.8 });
@@ -115,9 +120,11 @@ function drawSeries(pen, animation, index, { column, isFilled }, t, x, y) {
       if (Number.isNaN(values[i - 1])) line.moveTo(xOf(i), y(values[i]));
       else line.lineTo(xOf(i), y(values[i]));
     }
+
     pen.context.setLineDash(index % 2 ? [5, 2.5] : []);
     pen.outline(hue, line, 2, alpha);
     pen.context.setLineDash([]);
+
     if (!isFilled) continue;
     line.lineTo(xOf(to), y(0));
     line.lineTo(xOf(from), y(0));
