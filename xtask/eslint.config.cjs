@@ -1,4 +1,4 @@
-// ESLint's recommended rules for the scripts of the reports, the web page and the website.
+// ESLint's recommended rules for the scripts of the reports, the web page, the website and their tests.
 // Run them with `cargo xtask eslint`.
 'use strict';
 
@@ -36,6 +36,10 @@ function shareScope(scripts, libraries = []) {
 }
 
 const player = scriptsIn('crates/lbsim-report/src/html/player');
+const report = scriptsIn('crates/lbsim-report/src/html');
+const page = scriptsIn('crates/lbsim-web/src/assets');
+const site = scriptsIn('xtask/site');
+const tests = ['browser', 'support'].flatMap(name => scriptsIn(`sim-cli/tests/all/${name}`));
 
 module.exports = [
   // Editors and file managers leave hidden files, such as `.#page.js`.
@@ -50,8 +54,9 @@ module.exports = [
     },
   },
   ...shareScope(player),
-  ...shareScope(scriptsIn('crates/lbsim-report/src/html'), player),
-  ...shareScope(scriptsIn('crates/lbsim-web/src/assets'), [...player, 'xtask/site/engine.js']),
-  ...shareScope(scriptsIn('xtask/site'), player),
+  ...shareScope(report, player),
+  ...shareScope(page, [...player, 'xtask/site/engine.js']),
+  ...shareScope(site, player),
+  ...shareScope(tests, [...player, ...report, ...page, ...site]),
   { files: [WORKER], languageOptions: { globals: globals.worker } },
 ];

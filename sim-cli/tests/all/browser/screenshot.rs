@@ -6,9 +6,9 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 
-use super::layout::open_report;
+use super::reports::open_report;
 use super::{open_paused, wait_for_sentence};
-use crate::support::chromium::{Browser, DRAWN};
+use crate::support::chromium::Browser;
 use crate::support::documented_commands::prompted_arguments;
 
 /// A moment at which gossip has told only some of the load balancers of the crash.
@@ -30,15 +30,15 @@ fn save_picture(page: &mut Browser, name: &str) {
 #[test]
 #[ignore = "needs chromium"]
 fn the_tour_shows_a_crash_report_that_spreads() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (_server, mut page) = open_paused(folder.path(), "");
+    let (_server, mut page) = open_paused("");
     page.resize(SIZE);
     page.run("$('#steps').children[4].click()");
     page.wait("player.animation.name === 'crash-report' && player.animation.results");
-    page.run(&format!("player.play(false); player.seek({MOMENT_S})"));
+
+    page.run(&format!("pauseAt({MOMENT_S})"));
     // The server, the failed requests, the server again, and the informed load balancers.
     wait_for_sentence(&mut page, &["4", r"\d+", "4", "[2-6]", "8"]);
-    page.run(DRAWN);
+    page.wait_for_drawing();
     save_picture(&mut page, "site.png");
 }
 
@@ -50,11 +50,10 @@ fn the_quick_start_writes_a_report() {
     let mut lines = above_picture.lines().rev();
     let arguments = lines.find_map(prompted_arguments);
 
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut page = open_report(folder.path(), arguments.expect("the quick start"));
+    let mut page = open_report(arguments.expect("the quick start"));
     page.call("Emulation.setScrollbarsHidden", json!({ "hidden": true }));
     page.resize(SIZE);
-    let curves_end = page.run("Math.floor(document.querySelector('.answer').offsetTop) - 1");
+    let curves_end = page.run("Math.floor(findOne('.answer').offsetTop) - 1");
     page.resize([SIZE[0], curves_end.as_u64().expect("a position") as u32]);
     save_picture(&mut page, "report.png");
 }

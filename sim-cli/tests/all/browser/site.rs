@@ -1,99 +1,86 @@
 //! Tests the website that `cargo xtask site` builds, served from a subdirectory of a static server.
 
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::{Browser, Process, SCENARIO, has, serve};
+use super::{SCENARIO, assert_text_contains, serve, start_browser, start_server};
+use crate::support::chromium::{Browser, Process};
 
-/// JavaScript that returns the digests of three animations: of a scenario with an expression
-/// policy, of an example with a trace, and of an example with faults.
-const DIGESTS: &str = "(async () => {
-    const digests = [];
-    const example = wanted => examples.find(({ name }) => name === wanted).toml;
-    const mine = `[policy.mine]\nlowest = 'ln(active + 2) * latency_ms ^ 0.7 / exp(age_ms / 90)'`;
-    for (const toml of [TOML + mine, example('trace-functions'), example('servers-crash')]) {
-        const animation = await callApi('/animation', JSON.stringify({ toml }));
-        const digest = await crypto.subtle.digest('SHA-256', await animation.arrayBuffer());
-        digests.push(`${animation.status} ${new Uint8Array(digest).toHex()}`);
+/// A policy for [`SCENARIO`] whose choices depend on the rounding of mathematical functions.
+const EXPRESSION_POLICY: &str =
+    "[policy.mine]\nlowest = 'ln(active + 2) * latency_ms ^ 0.7 / exp(age_ms / 90)'";
+
+/// What the API behind a page returns.
+#[derive(Debug, PartialEq)]
+struct Responses {
+    /// The status and the digest of three animations: of a scenario with an expression policy, of an
+    /// example with a trace, and of an example with faults.
+    animations: [Value; 3],
+    /// The comparison of the policies of [`SCENARIO`].
+    comparison: Value,
+}
+
+fn request_responses(page: &mut Browser) -> Responses {
+    page.wait("isAnimating()");
+    page.run("animationAbort.abort(); player.play(false)");
+
+    let with_expression = json!(format!("{SCENARIO}{EXPRESSION_POLICY}")).to_string();
+    let scenarios = [
+        with_expression.as_str(),
+        "findExample('trace-functions').toml",
+        "findExample('servers-crash').toml",
+    ];
+    Responses {
+        animations: scenarios.map(|toml| page.run(&format!("digestAnimation({toml})"))),
+        comparison: page.run(&format!("comparePolicies({})", json!(SCENARIO))),
     }
-    return digests;
-})()";
+}
 
-/// JavaScript that returns the comparison of the policies of a scenario.
-const COMPARISON: &str =
-    "callApi('/run', JSON.stringify({ toml: TOML })).then(response => response.json())";
+/// Serves the website from a subdirectory of `folder`. Returns the server and the URL of the site.
+fn serve_site(folder: &Path) -> (Process, String) {
+    let site = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/site");
+    assert!(site.exists(), "`cargo xtask site` makes it");
+    std::os::unix::fs::symlink(&site, folder.join("below")).expect("linked");
+
+    let mut python = Command::new("python3");
+    python
+        .args(["-u", "-m", "http.server", "0", "--bind", "127.0.0.1"])
+        .current_dir(folder)
+        .stderr(Stdio::null());
+    let (server, greeting) = start_server(&mut python);
+    let address = greeting.split(['(', ')']).nth(1).expect("an address");
+    (server, format!("{address}below/"))
+}
 
 #[test]
 #[ignore = "needs chromium, python3 and the output of `cargo xtask site`"]
 fn the_website_gives_the_same_animations_and_results_as_lbsim_ui() {
     let folder = tempfile::tempdir().expect("a folder");
-    let site = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/site");
-    assert!(site.exists(), "`cargo xtask site` makes it");
-    std::os::unix::fs::symlink(&site, folder.path().join("below")).expect("linked");
-    let mut server = Command::new("python3");
-    server.args([
-        "-u",
-        "-m",
-        "http.server",
-        "0",
-        "--bind",
-        "127.0.0.1",
-        "--directory",
-    ]);
-    let server = server
-        .arg(folder.path())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null());
-    let mut server = Process(server.spawn().expect("python3"));
-    let mut line = String::new();
-    BufReader::new(server.0.stdout.take().expect("piped"))
-        .read_line(&mut line)
-        .expect("a port");
-    let address = line.split(['(', ')']).nth(1).expect("an address");
+    let (_server, site_url) = serve_site(folder.path());
+    let mut page = start_browser();
+    page.navigate(&site_url);
 
-    let mut page = Browser::start(&folder.path().join("site"));
-    page.call(
-        "Page.navigate",
-        json!({ "url": format!("{address}below/") }),
-    );
-    let scenario = json!(SCENARIO).to_string();
-    let responses = |page: &mut Browser| {
-        page.wait("typeof player === 'object' && player.animation?.framesLoaded");
-        page.run("animationAbort.abort(); player.play(false)");
-        [DIGESTS, COMPARISON].map(|script| page.run(&script.replace("TOML", &scenario)))
-    };
-    let on_site = responses(&mut page);
-    let is_success = |digest: &Value| {
-        digest
-            .as_str()
-            .is_some_and(|digest| digest.starts_with("200 "))
-    };
-    assert!(
-        on_site[0]
-            .as_array()
-            .expect("a list")
-            .iter()
-            .all(is_success),
-        "{}",
-        on_site[0]
-    );
+    let on_site = request_responses(&mut page);
+    for animation in &on_site.animations {
+        assert_eq!(animation["status"], 200, "{on_site:?}");
+    }
     // The first row of the table is its heading.
-    has(&on_site[1]["rows"][0][1], "P99 (ms)");
-    assert!(on_site[1]["rows"][1][1].is_string(), "{}", on_site[1]);
-    let _lbsim_ui = serve(&mut page, &[]);
-    assert_eq!(on_site, responses(&mut page));
+    let rows = &on_site.comparison["rows"];
+    assert_text_contains(&rows[0][1], "P99 (ms)");
+    assert!(rows[1][1].is_string(), "{rows}");
+
+    let _lbsim_ui = serve(&mut page, "");
+    assert_eq!(on_site, request_responses(&mut page));
 
     // The sidebar marks the current page, and its links work from a subdirectory.
-    let guide = format!("{address}below/docs/guides/sweeps.html");
-    page.call("Page.navigate", json!({ "url": guide }));
-    let current = page.wait("document.querySelector('#contents [aria-current=page]')?.href");
-    assert_eq!(current, guide);
-    let links_work =
-        "Promise.all([...document.querySelectorAll('#contents a')].map(({ href }) => fetch(href)))
-        .then(responses => responses.every(({ ok }) => ok))";
-    assert_eq!(page.run(links_work), true);
+    let guide = format!("{site_url}docs/guides/sweeps.html");
+    page.navigate(&guide);
+    assert_eq!(
+        page.wait("findOne('#contents [aria-current=page]')?.href"),
+        guide
+    );
+    assert_eq!(page.run("listBrokenSidebarLinks()"), json!([]));
     assert_eq!(page.console, [""; 0]);
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 /// The width and the height of a page, in CSS pixels.
 pub const PHONE: [u32; 2] = [360, 760];
@@ -15,10 +16,6 @@ const AXE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../target/tools/axe/node_modules/axe-core/axe.min.js"
 );
-
-/// JavaScript that waits until the page has been drawn, and defines `box(element)`.
-pub const DRAWN: &str = "window.box = element => element.getBoundingClientRect();
-    new Promise(resolve => requestAnimationFrame(() => requestAnimationFrame(resolve))).then(() => new Promise(requestAnimationFrame))";
 
 /// A child process that is killed when this value is dropped.
 pub struct Process(pub Child);
@@ -33,6 +30,8 @@ impl Drop for Process {
 /// A browser with one page. Protocol messages are JSON, each terminated by a zero byte.
 pub struct Browser {
     _process: Process,
+    /// The directory of the browser's profile. It is dropped after the process.
+    _profile: TempDir,
     requests: ChildStdin,
     responses: BufReader<ChildStdout>,
     session: Value,
@@ -42,7 +41,9 @@ pub struct Browser {
 }
 
 impl Browser {
-    pub fn start(profile: &Path) -> Self {
+    /// Starts a browser with an empty profile and a blank page.
+    pub fn start() -> Self {
+        let profile = tempfile::tempdir().expect("a folder");
         // With `--remote-debugging-pipe`, Chromium reads from descriptor 3 and writes to 4.
         let mut child = Command::new("sh")
             .args([
@@ -65,7 +66,7 @@ impl Browser {
             // Chromium looks up Google's hosts even without background networking.
             .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
             .arg("--no-proxy-server")
-            .arg(format!("--user-data-dir={}", profile.display()))
+            .arg(format!("--user-data-dir={}", profile.path().display()))
             .arg("about:blank")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -79,6 +80,7 @@ impl Browser {
         let process = Process(child);
         let mut browser = Self {
             _process: process,
+            _profile: profile,
             requests,
             responses,
             session,
@@ -97,7 +99,25 @@ impl Browser {
 
         browser.call("Runtime.enable", json!({}));
         browser.call("Log.enable", json!({}));
+        browser.call("Page.enable", json!({}));
+        browser.add_script(include_str!("chromium.js"));
         browser
+    }
+
+    /// Runs `source` at the start of every page that the browser opens from now on.
+    pub fn add_script(&mut self, source: &str) {
+        let script = json!({ "source": source });
+        self.call("Page.addScriptToEvaluateOnNewDocument", script);
+    }
+
+    /// Opens `url`, and waits until the page has loaded.
+    pub fn navigate(&mut self, url: &str) {
+        self.call("Page.navigate", json!({ "url": url }));
+        self.wait("document.readyState === 'complete'");
+    }
+
+    pub fn open_file(&mut self, path: &Path) {
+        self.navigate(&format!("file://{}", path.display()));
     }
 
     /// Calls a protocol method and returns its result. Records console messages that arrive first.
@@ -154,16 +174,12 @@ impl Browser {
 
     /// Waits up to a minute for a JavaScript expression to be truthy, and returns its value.
     pub fn wait(&mut self, expression: &str) -> Value {
-        self.run(&format!(
-            "(async () => {{
-                for (let tries = 0; tries < 3000; tries++) {{
-                    const value = {expression};
-                    if (value) return value;
-                    await new Promise(resolve => setTimeout(resolve, 20));
-                }}
-                throw 'it stays false';
-            }})()"
-        ))
+        self.run(&format!("pollUntilTruthy(() => {expression})"))
+    }
+
+    /// Waits until the page has been drawn.
+    pub fn wait_for_drawing(&mut self) {
+        self.run("waitForDrawing()");
     }
 
     /// Sets the size of the page, in CSS pixels.
@@ -171,6 +187,12 @@ impl Browser {
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.call("Emulation.setDeviceMetricsOverride", size);
+    }
+
+    /// Makes the page see `light` or `dark` as the color scheme that the user prefers.
+    pub fn set_color_scheme(&mut self, scheme: &str) {
+        let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
+        self.call("Emulation.setEmulatedMedia", media);
     }
 
     /// Sends a pair of input events, such as key down and key up.
@@ -184,25 +206,16 @@ impl Browser {
     /// Asserts that axe-core finds no violation in an HTML report, on a laptop and on a phone.
     pub fn assert_accessible(&mut self, report: &Path, name: &str) {
         let axe = std::fs::read_to_string(AXE).expect("`cargo xtask browser` installs it");
-        let url = format!("file://{}", report.display());
-        self.call("Page.navigate", json!({ "url": url }));
-        self.wait("document.readyState === 'complete'");
+        self.open_file(report);
         self.run(&axe);
-        self.run(
-            "for (const details of document.querySelectorAll('details')) details.open = true;
-            document.querySelector('.stage')?.scrollIntoView()",
-        );
-        self.wait("!document.querySelector('.stage') || document.querySelector('.side')");
+        self.run("unfoldReport()");
+
         for (size, scheme) in [(LAPTOP, "light"), (PHONE, "dark")] {
             self.resize(size);
-            let features = json!([{ "name": "prefers-color-scheme", "value": scheme }]);
-            self.call(
-                "Emulation.setEmulatedMedia",
-                json!({ "features": features }),
-            );
-            self.run(DRAWN);
-            let violations = "axe.run().then(({ violations }) => violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`))";
-            assert_eq!(self.run(violations), json!([]), "{name}, {scheme}");
+            self.set_color_scheme(scheme);
+            self.wait_for_drawing();
+            let violations = self.run("listAccessibilityViolations()");
+            assert_eq!(violations, json!([]), "{name}, {scheme}");
         }
     }
 }
