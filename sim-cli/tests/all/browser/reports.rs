@@ -100,6 +100,25 @@ fn the_answer_and_most_of_the_first_curve_fit_a_laptop_and_the_report_fits_a_pho
 
 #[test]
 #[ignore = "needs chromium"]
+fn a_long_policy_name_does_not_make_a_phone_scroll_sideways() {
+    let scenario = format!("{SCENARIO}[policy.{}]\nlowest = 'active'", "m".repeat(50));
+    let sandbox = Sandbox::with_files(&[("long.toml", &scenario)]);
+    let mut page = start_browser();
+    page.resize(PHONE);
+
+    // The answer of the sweep names each policy with its smallest fleet.
+    let sweep = "sweep long.toml --servers 6..8 --rate 400 --slo p99=900ms";
+    for (arguments, out) in [("run long.toml", "run"), (sweep, "sweep")] {
+        let arguments = format!("{arguments} --replications 2");
+        page.open_file(&write_report(&sandbox, &arguments, out));
+        page.run("unfoldReport()");
+        page.wait_for_drawing();
+        assert_eq!(page.run("scrollsSideways()"), false, "{arguments}");
+    }
+}
+
+#[test]
+#[ignore = "needs chromium"]
 fn a_policy_has_the_same_color_in_the_figures_and_in_the_animation() {
     let mut page = open_report(
         "run --servers 4 --rate 100 --policy nginx,round_robin,haproxy --fault crash --replications 1",
