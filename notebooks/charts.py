@@ -13,7 +13,8 @@ from IPython.display import Markdown
 
 # The figures that lbsim draws have the same colors.
 PALETTE = tomllib.loads(Path(__file__).with_name("colors.toml").read_text(encoding="utf-8"))
-COLORS, SPARE_COLORS = PALETTE["named"], PALETTE["spare"]
+COLORS = PALETTE["named"]
+SPARE_COLORS = PALETTE["spare"]
 # For marks that are not the subject of a figure.
 GRAY = "#9A9A9A"
 # For more lines than there are colors.
@@ -37,7 +38,8 @@ FRACTIONS = re.compile(r"herd_index|(success|error|duplicate|failed)_rate$|(_sha
 # An axis is logarithmic if its largest value is more than this many times its smallest.
 LOG_SPAN = 5
 # The width and the height of a figure with one panel, and of one of several panels, in pixels.
-FIGURE_SIZE, PANEL_SIZE = (520, 260), (230, 170)
+FIGURE_SIZE = (520, 260)
+PANEL_SIZE = (230, 170)
 # Two panels that are wider than this do not fit side by side, in pixels.
 MAX_PANEL_WIDTH = 300
 # The height of a bar or a box with its margin, in pixels.
@@ -45,18 +47,22 @@ ROW_HEIGHT = 22
 # An x-axis with at most this many values has a tick at each.
 MAX_TICKS = 10
 # The width of a line, and that of the first of nested lines, in pixels.
-LINE_WIDTH, NESTED_WIDTH = 2, 4.2
+LINE_WIDTH = 2
+NESTED_WIDTH = 4.2
 # A line with more samples than this has no dots.
 MAX_DOTS = 50
 # In a text, this sign follows a value whose runs are too short, as on lbsim's screen.
-SHORT_SIGN, SHORT_LABEL = "~", "runs too short"
+SHORT_SIGN = "~"
+SHORT_LABEL = "runs too short"
 # This sign precedes a value that is censored.
 CENSORED_SIGN = ">"
 SIGNS = {CENSORED_SIGN: "the true value may be higher", SHORT_SIGN: SHORT_LABEL}
 # The marks of a point and their shapes.
 MARKS = {"over 1% errors": "M-1-1L1 1M1-1L-1 1", "still growing": "triangle-up", SHORT_LABEL: "circle"}
 # The size of the label of a line, and its distance from the line, in pixels.
-LABEL_HEIGHT, LETTER_WIDTH, LABEL_GAP = 14, 6.5, 15
+LABEL_HEIGHT = 14
+LETTER_WIDTH = 6.5
+LABEL_GAP = 15
 
 
 @alt.theme.register("lbsim", enable=True)
@@ -158,13 +164,17 @@ def line_styles(names):
 
     The first line of a policy or a design has its color. The part of a name before a comma says which that is.
     """
-    styles, unused, spares = {}, dict(COLORS), 0
+    styles = {}
+    unused_colors = dict(COLORS)
+    spares_used = 0
     for name in names:
-        if color := unused.pop(name.removesuffix(f" {SHORT_SIGN}").split(",")[0], None):
-            styles[name] = color, DASHES[0]
+        policy = name.removesuffix(f" {SHORT_SIGN}").split(",")[0]
+        if policy in unused_colors:
+            styles[name] = unused_colors.pop(policy), DASHES[0]
         else:
-            rounds, index = divmod(spares, len(SPARE_COLORS))
-            styles[name], spares = (SPARE_COLORS[index], DASHES[rounds % len(DASHES)]), spares + 1
+            rounds, index = divmod(spares_used, len(SPARE_COLORS))
+            styles[name] = SPARE_COLORS[index], DASHES[rounds % len(DASHES)]
+            spares_used += 1
     return styles
 
 
@@ -177,38 +187,58 @@ def heights_between(points, left, right):
     ]
 
 
-def place_labels(curves):
-    """Returns where the label of each curve starts. `curves` has the points of each, by name. All positions are in pixels.
+@dataclass
+class Label:
+    """The name of a curve, and the position at which that text starts, in pixels."""
 
-    A label follows the end of its curve. If another curve passes there, it is above the end instead.
+    name: str
+    left: float
+    height: float
+
+    @property
+    def right(self):
+        return self.left + LETTER_WIDTH * len(self.name)
+
+
+def place_label(name, curves):
+    """Returns the label of one of the `curves`, which has the points of each curve by name, in pixels.
+
+    The label follows the end of its curve. If another curve passes there, the label is above the end instead.
     """
-    starts = {}
-    for name, points in curves.items():
-        (x, y), length = points[-1], LETTER_WIDTH * len(name)
-        crossings = [
-            height for other in curves.values() for height in heights_between(other, x + LABEL_GAP, x + length)
-        ]
-        if x > length and any(abs(height - y) < LABEL_HEIGHT / 2 for height in crossings):
-            starts[name] = x - length, max([y, *heights_between(points, x - length, x)]) + LABEL_HEIGHT * 0.8
-        else:
-            starts[name] = x + LABEL_GAP, y
-    names = sorted(starts, key=lambda name: starts[name][1])
-    lefts, heights = ([starts[name][index] for name in names] for index in (0, 1))
-    rights = [left + LETTER_WIDTH * len(name) for left, name in zip(lefts, names)]
-    pairs = [(i, j) for j in range(len(names)) for i in range(j) if lefts[i] < rights[j] and lefts[j] < rights[i]]
+    x, y = curves[name][-1]
+    length = LETTER_WIDTH * len(name)
+    crossings = [height for other in curves.values() for height in heights_between(other, x + LABEL_GAP, x + length)]
+    is_crossed = any(abs(height - y) < LABEL_HEIGHT / 2 for height in crossings)
+
+    if is_crossed and x > length:
+        top = max([y, *heights_between(curves[name], x - length, x)])
+        return Label(name, x - length, top + LABEL_HEIGHT * 0.8)
+    return Label(name, x + LABEL_GAP, y)
+
+
+def place_labels(curves):
+    """Returns a label for each of the `curves`, from the lowest to the highest. No two labels overlap."""
+    labels = sorted((place_label(name, curves) for name in curves), key=lambda label: label.height)
+    stacked_pairs = [
+        (below, above)
+        for index, above in enumerate(labels)
+        for below in labels[:index]
+        if below.left < above.right and above.left < below.right
+    ]
+
     # Each round pushes overlapping pairs apart. A stack of n labels settles in about n² rounds.
-    for _ in range(4 * len(names) ** 2):
-        for below, above in pairs:
-            overlap = max(0, LABEL_HEIGHT - (heights[above] - heights[below]))
-            heights[below] = max(0, heights[below] - overlap / 2)
-            heights[above] += overlap / 2
-    return dict(zip(names, zip(lefts, heights)))
+    for _ in range(4 * len(labels) ** 2):
+        for below, above in stacked_pairs:
+            overlap = max(0, LABEL_HEIGHT - (above.height - below.height))
+            below.height = max(0, below.height - overlap / 2)
+            above.height += overlap / 2
+    return labels
 
 
 def find_marks(points, metric):
-    """Returns an expression for the list of the `MARKS` of each point, as far as `points` has their columns of `points.csv`.
+    """Returns an expression for the list of the `MARKS` of each point.
 
-    Only a figure of the latency marks errors.
+    A mark needs its column of `points.csv` in `points`. Only a figure of the latency marks errors.
     """
     checks = {"error_rate": pl.col("error_rate") > 0.01, "success_rate": pl.col("success_rate") < 0.99}
     errors = [check for column, check in checks.items() if column in points.columns and metric.startswith("latency")]
@@ -251,7 +281,8 @@ def with_signs_explained(chart, texts):
 def select_rows(data, x, y, by, panel):
     """Returns the rows that a `Plot` draws, with the columns `name`, `panel`, `marks`, `x`, `y`, `low` and `high`.
 
-    `x`, `y` and `by` are columns of `data`, and `panel` is an expression. Without a confidence interval, `low` and `high` equal `y`.
+    `x`, `y` and `by` are columns of `data`, and `panel` is an expression.
+    Without a confidence interval, `low` and `high` equal `y`.
     """
     has_interval = f"{y}_ci_low" in data.columns
     columns = {
@@ -351,13 +382,25 @@ class Plot:
 
         labels = pl.DataFrame(
             {
-                "name": name,
-                "x": self.x_axis.value_at(left / self.width),
-                "y": self.y_axis.value_at(bottom / self.height),
+                "name": label.name,
+                "x": self.x_axis.value_at(label.left / self.width),
+                "y": self.y_axis.value_at(label.height / self.height),
             }
-            for name, (left, bottom) in place_labels(curves).items()
+            for label in place_labels(curves)
         )
         return self.start_layer(labels).mark_text(align="left", fontSize=12).encode(text="name:N")
+
+    def draw_line_panel(self, part, shade, has_labels):
+        """Returns a whole panel of `lines`. Its layers are listed from back to front."""
+        layers = [self.draw_period(*shade)] if shade else []
+        layers += [*self.draw_references(), self.draw_bands(part), self.draw_lines(part)]
+        if not shade and self.rows["x"].n_unique() <= MAX_DOTS:
+            layers.append(self.draw_dots(part))
+        layers += self.draw_marks(part)
+        if has_labels:
+            layers.append(self.draw_labels(part))
+
+        return alt.layer(*layers).properties(width=self.width, height=self.height, title=part["panel"][0])
 
 
 def lines(
@@ -377,13 +420,15 @@ def lines(
 ):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
-    If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them. Rows of `points.csv` get the `MARKS` that apply.
+    If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them.
+    Rows of `points.csv` get the `MARKS` that apply.
 
     panel:           A column of titles. Each gets a panel, and all panels have the same axes.
     x_axis, y_axis:  Fields of `Axis` that replace the automatic ones.
     references:      The heights of horizontal lines, by label.
     shade:           The start and the end of a period on the x-axis. The lines then have no dots.
     is_nested:       Whether each line is thinner than the one before, so that lines that coincide stay visible.
+    title:           The title of a figure without `panel`.
     size:            The width and the height of a panel, in pixels. Wide panels are stacked.
     """
     rows = select_rows(data, x, y, by, pl.col(panel) if panel else pl.lit(title))
@@ -403,23 +448,20 @@ def lines(
         is_nested=is_nested,
     )
 
-    panels = []
-    for part in rows.partition_by("panel", maintain_order=True):
-        layers = [plot.draw_period(*shade)] if shade else []
-        layers += [*plot.draw_references(), plot.draw_bands(part), plot.draw_lines(part)]
-        if not shade and len(x_values) <= MAX_DOTS:
-            layers.append(plot.draw_dots(part))
-        layers += plot.draw_marks(part)
-        if by != panel:
-            layers.append(plot.draw_labels(part))
-        panels.append(alt.layer(*layers).properties(width=width, height=height, title=part["panel"][0]))
-    return alt.concat(*panels, columns=1 if width > MAX_PANEL_WIDTH else 2) if panel else panels[0]
+    # If each panel has only one line, its title already names that line.
+    has_labels = by != panel
+    parts = rows.partition_by("panel", maintain_order=True)
+    panels = [plot.draw_line_panel(part, shade, has_labels) for part in parts]
+    if not panel:
+        return panels[0]
+    return alt.concat(*panels, columns=1 if width > MAX_PANEL_WIDTH else 2)
 
 
 def scatter(data, x, y, by, *, panel):
-    """Plots the column `y` against the column `x`, with one dot per row, and a color and a shape per value of the column `by`.
+    """Plots the column `y` against the column `x`, with one dot per row.
 
-    Each value of the column `panel` gets a panel. Rows of `points.csv` get the `MARKS` that apply.
+    Each value of the column `by` gets a color and a shape, and each value of the column `panel` gets a panel.
+    Rows of `points.csv` get the `MARKS` that apply.
     """
     rows = select_rows(data, x, y, by, pl.col(panel))
     if rows.is_empty():
@@ -455,10 +497,10 @@ def encode_names():
 
 
 def bars(data, value, by="policy", *, panel=None, template="{:.2%}", title="", width=230):
-    """Plots the column `value`, with one bar per value of the column `by`. `template` formats the number beside each bar.
+    """Plots the column `value`, with one bar per value of the column `by`.
 
     Each value of the column `panel` gets a panel, whose title ends in that value. All panels have the same scale.
-    `width` is that of a panel, in pixels.
+    `template` formats the number beside each bar, and `width` is that of a panel, in pixels.
     """
     data = data.drop_nulls(value)
     if data.is_empty():
@@ -483,7 +525,8 @@ def bars(data, value, by="policy", *, panel=None, template="{:.2%}", title="", w
 def boxes(data, value, by, axis):
     """Plots the distribution of the column `value` on an `Axis`, with one row per value of the column `by`.
 
-    A bar spans the middle half of the values, with a mark at the median. A line spans all of them, as far as the axis reaches.
+    A bar spans the middle half of the values, with a mark at the median.
+    A line spans all of them, as far as the axis reaches.
     """
     values = pl.col(value).clip(axis.low, axis.high)
     quantiles = {"low": 0, "q1": 0.25, "median": 0.5, "q3": 0.75, "high": 1}
@@ -512,7 +555,10 @@ def beside(*figures):
 
 
 def with_interval(row, metric):
-    """Formats a metric of a point with its confidence interval, such as "48.2 ± 0.4". One replication gives no interval."""
+    """Formats a metric of a point with its confidence interval, such as "48.2 ± 0.4".
+
+    One replication gives no interval.
+    """
     mean, high = row[metric], row[f"{metric}_ci_high"]
     return marked(f"{mean:.1f}" if high is None else f"{mean:.1f} ± {high - mean:.1f}", row)
 
@@ -520,7 +566,8 @@ def with_interval(row, metric):
 def table(rows):
     """Returns a Markdown table for a data frame, or for a list of dictionaries from heading to value.
 
-    A column is aligned right if its last cell starts with a number or is missing. If a cell is `marked`, a line below the table explains the sign.
+    A column is aligned right if its last cell starts with a number or is missing.
+    If a cell is `marked`, a line below the table explains the sign.
     """
     rows = rows.to_dicts() if isinstance(rows, pl.DataFrame) else rows
     if not rows:

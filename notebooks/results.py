@@ -20,6 +20,14 @@ def has_results(directory, name):
     return manifest.exists() and json.loads(manifest.read_text(encoding="utf-8")).get("name") == name
 
 
+def find_results(root, name):
+    """Returns `root` or its subdirectory `name`, whichever has the results called `name`, or else None."""
+    for directory in (root, root / name):
+        if has_results(directory, name):
+            return directory
+    return None
+
+
 def locate(root, *names):
     """Returns a dictionary with the directory of results for each name.
 
@@ -27,22 +35,20 @@ def locate(root, *names):
     them as `NAME/`. Recorded results stand in for those that it lacks, unless it has none at all.
     With a `root`, the function prints which results it chose.
     """
-    candidates = {
-        name: [] if root is None else [Path(root).expanduser(), Path(root).expanduser() / name] for name in names
-    }
-    matches = {name: [path for path in paths if has_results(path, name)] for name, paths in candidates.items()}
-    if root is not None and not any(matches.values()):
+    recorded = {name: DATA / name if name in BENCHMARKS else DATA / "results" / name for name in names}
+    if root is None:
+        return recorded
+
+    root = Path(root).expanduser()
+    own = {name: find_results(root, name) for name in names}
+    if not any(own.values()):
         raise FileNotFoundError(
-            f"{Path(root).resolve()} has no results of {' or '.join(names)}. "
-            "To plot another sweep, use reading_a_sweep.ipynb."
+            f"{root.resolve()} has no results of {' or '.join(names)}. To plot another sweep, use reading_a_sweep.ipynb."
         )
-    directories = {}
-    for name, paths in matches.items():
-        recorded = DATA / name if name in BENCHMARKS else DATA / "results" / name
-        directories[name] = paths[0] if paths else recorded
-        if root is not None:
-            print(f"{name}: {paths[0] if paths else 'recorded results'}")
-    return directories
+
+    for name in names:
+        print(f"{name}: {own[name] or 'recorded results'}")
+    return {name: own[name] or recorded[name] for name in names}
 
 
 def read(path):
@@ -55,24 +61,39 @@ def read(path):
     return table.with_columns(pl.coalesce(pl.col(key).cast(pl.String), f"{key}_text") for key in mixed)
 
 
+def list_fixed_parameters(kind, parameters, columns):
+    """Returns those settings in `parameters`, a text such as `choices=3;signal=own`, that are not swept.
+
+    A swept parameter of the policy `kind` is one of the `columns`.
+    """
+    fixed = []
+    for setting in parameters.split(";"):
+        key = setting.split("=")[0]
+        column = f"policy.{kind}.{key}".replace(".", "_")
+        if column not in columns:
+            fixed.append(setting)
+    return fixed
+
+
+def name_variants(variants):
+    """Names each pair of a policy's kind and its settings, by the settings that not all variants of that kind have."""
+    shared = {}
+    for kind, settings in variants:
+        shared[kind] = shared.get(kind, set(settings)) & set(settings)
+
+    names = []
+    for kind, settings in variants:
+        distinctive = [setting.replace("=", " = ") for setting in settings if setting not in shared[kind]]
+        names.append(", ".join([kind, *distinctive]))
+    return names
+
+
 def read_points(directory):
     """Reads `points.csv`. The variants of a policy get names such as `two_choices, signal = own`."""
     points = read(directory / "points.csv")
+    # The kind of a policy is its name without parameters in parentheses, and without a number such as `-2`.
     kinds = points["policy"].str.replace(r"(\(.*\))?(-\d+)?$", "")
-    # A swept parameter has a column, so it is no part of the name.
-    parameters = [
-        [
-            setting
-            for setting in text.split(";")
-            if f"policy.{kind}.{setting.split('=')[0]}".replace(".", "_") not in points.columns
-        ]
-        for kind, text in zip(kinds, points["policy_params"].cast(pl.String).fill_null(""))
-    ]
-    shared = {}
-    for kind, settings in zip(kinds, parameters):
-        shared[kind] = shared.get(kind, set(settings)) & set(settings)
-    names = [
-        ", ".join([kind, *(setting.replace("=", " = ") for setting in settings if setting not in shared[kind])])
-        for kind, settings in zip(kinds, parameters)
-    ]
-    return points.with_columns(policy=pl.Series(names))
+    parameters = points["policy_params"].cast(pl.String).fill_null("")
+
+    variants = [(kind, list_fixed_parameters(kind, text, points.columns)) for kind, text in zip(kinds, parameters)]
+    return points.with_columns(policy=pl.Series(name_variants(variants)))
