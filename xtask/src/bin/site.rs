@@ -34,7 +34,7 @@ const PAGE_DIRECTORIES: [&str; 12] = [
     "validation/theory",
 ];
 /// The extensions of the files that become pages.
-const PAGE_EXTENSIONS: [&str; 2] = ["md", "ipynb"];
+const PAGE_EXTENSIONS: &[&str] = &["md", "ipynb"];
 const DOCS: &str = "docs";
 /// The table of contents, in mdBook's format. It becomes the sidebar of every page.
 const SUMMARY: &str = "docs/SUMMARY.md";
@@ -95,7 +95,7 @@ fn main() -> Result<()> {
 /// Copies the style sheets and scripts to the top level of the site.
 fn copy_assets(root: &Path, site: &Path) -> Result<()> {
     let folders = [PLAYER, "crates/lbsim-web/src/assets", "xtask/site"];
-    for path in files(root, &folders, ["css", "js"])? {
+    for path in files(root, &folders, &["css", "js"])? {
         let name = path.file_name().expect("a file");
         fs::copy(root.join(&path), site.join(name))?;
     }
@@ -105,7 +105,7 @@ fn copy_assets(root: &Path, site: &Path) -> Result<()> {
 /// Returns a tag for each script of the animation player, for use in [`PAGE_TEMPLATE`].
 fn link_player(root: &Path) -> Result<String> {
     let mut tags = Vec::new();
-    for path in files(root, &[PLAYER], ["js"])? {
+    for path in files(root, &[PLAYER], &["js"])? {
         let name = path.file_name().expect("a file").display();
         tags.push(format!("<script src=\"{{{{root}}}}{name}\"></script>"));
     }
@@ -188,10 +188,10 @@ fn run(folder: &Path, command: &str) -> Result<()> {
 }
 
 /// Returns the files in `folders` that have one of `extensions` and are not hidden, relative to `root`.
-fn files<const N: usize>(
+fn files(
     root: &Path,
     folders: &[impl AsRef<Path>],
-    extensions: [&str; N],
+    extensions: &[&str],
 ) -> Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for folder in folders {
@@ -206,7 +206,7 @@ fn files<const N: usize>(
     Ok(files)
 }
 
-fn has_extension(path: &Path, extensions: [&str; 2]) -> bool {
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
     extensions
         .iter()
         .any(|extension| path.extension() == Some(extension.as_ref()))

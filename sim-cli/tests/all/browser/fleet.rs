@@ -102,7 +102,8 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     compare_the_results_with_lbsim_run(&mut page);
 
     // The cooldown ends before HAProxy's timeout, so that the hanging requests stay unfinished.
-    let hang = format!("cooldown = \"10s\"\n{}", scenario_with_hang()).replace("timeout = \"1s\"", "");
+    let hang =
+        format!("cooldown = \"10s\"\n{}", scenario_with_hang()).replace("timeout = \"1s\"", "");
     open_fleet(&mut page, &hang);
     check_that_sliders_show_the_values_of_each_proxy(&mut page);
     count_stuck_requests_during_the_run(&mut page);
