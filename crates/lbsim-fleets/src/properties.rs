@@ -214,7 +214,7 @@ weighted! {
         /// The heartbeats of half of the servers are two intervals late.
         LateReports: 1,
         /// A load balancer crashes, and restarts without what it had learned about the servers.
-        NodeCrash: 1,
+        BalancerCrash: 1,
         /// All servers restart, a tenth at a time.
         RollingRestart: 3,
         /// Servers are added, and others are removed later.

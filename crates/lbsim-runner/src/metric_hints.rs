@@ -9,6 +9,10 @@ use sim_core::util::format::unique;
 /// The hint names the metric that `name` misspells, and then the metrics that `lbsim list metrics NAME`
 /// finds: first by their name, and then by their description.
 pub fn suggest_metrics(name: &str) -> Option<String> {
+    if name.is_empty() {
+        return None;
+    }
+
     let mut names = Vec::new();
     let mut named = Vec::new();
     let mut described = Vec::new();
@@ -21,12 +25,7 @@ pub fn suggest_metrics(name: &str) -> Option<String> {
         }
     }
 
-    // A misspelling is the more distant match if the name is part of another name.
-    let misspelled = if named.is_empty() {
-        nearest(name, &names)
-    } else {
-        None
-    };
+    let misspelled = nearest(name, &names);
     did_you_mean_one_of(&unique(
         misspelled.into_iter().chain(named).chain(described),
     ))
@@ -41,7 +40,7 @@ mod tests {
         for (name, expected) in [
             ("eror_rate", "error_rate"),
             ("max_node_requests_per_s", "max_balancer_requests_per_s"),
-            ("hedges_w", "hedges_won_total"),
+            ("over_mean", "load_max_over_mean"),
             ("throughput", "goodput_per_s"),
         ] {
             let hint = suggest_metrics(name).unwrap_or_default();
@@ -51,5 +50,6 @@ mod tests {
             );
         }
         assert_eq!(suggest_metrics("weather"), None);
+        assert_eq!(suggest_metrics(""), None);
     }
 }

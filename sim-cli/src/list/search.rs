@@ -3,7 +3,7 @@
 use lbsim_report::format::concepts::{Concept, find_spelled_key};
 use lbsim_runner::study::KEYS;
 use sim_core::config::policies_known_as;
-use sim_core::settings::suggest::mentions;
+use sim_core::settings::suggest::{mentions, normalize, split_words};
 
 use super::terms::is_known_as;
 use super::{Example, FAULT_PATH, Fault, Key, Metric, Policy};
@@ -43,6 +43,15 @@ impl Searchable for Key {
 
     fn meant_by(word: &str) -> Vec<&'static str> {
         let mut paths = Vec::from_iter(find_spelled_key(word));
+
+        // Users say "connect timeout" for `timeouts.connect`.
+        let normalized = normalize(word);
+        let words = split_words(&normalized);
+        for key in KEYS.iter() {
+            if words.len() > 1 && split_words(key.path) == words {
+                paths.push(key.path);
+            }
+        }
 
         // `lie.latency` already names a key, whereas `servers.latency` names only a concept.
         let path = to_listed_path(word);
@@ -157,10 +166,6 @@ pub fn search<T: Searchable>(entries: Vec<T>, word: &str) -> Matches<T> {
     Matches { named, mentioning }
 }
 
-fn normalize(name: &str) -> String {
-    name.to_lowercase().replace(['-', ' '], "_")
-}
-
 /// Returns the text to look for in the listed keys, so that `servers.0.count` finds
 /// `servers.N.count`, and `policy.NAME.capacity_gate` finds that parameter of every policy.
 fn to_listed_path(word: &str) -> String {
@@ -200,6 +205,7 @@ mod tests {
             ("self-preservation", "panic_threshold"),
             ("protectThreshold", "panic_threshold"),
             ("attempt-timeout", "timeouts.attempt"),
+            ("nodes", "balancers"),
             ("preStop", "faults.N.restart.grace"),
         ] {
             assert_eq!(search(scenario_keys(&[]), word).named[0].path, expected);

@@ -1,11 +1,10 @@
 //! Leads from an unknown scenario key to the key that the user probably meant.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use crate::settings::error::{ConfigError, ErrorKind};
 use crate::settings::prelude::*;
-use crate::settings::suggest::did_you_mean_one_of;
+use crate::settings::suggest::{did_you_mean_one_of, split_words};
 use crate::util::format::unique;
 
 /// Keys that users try in a `[[faults]]` table, each as the end of its path, with what to write instead.
@@ -40,7 +39,11 @@ const FAULT_HINTS: [(&str, &str); 8] = [
 
 /// Keys that users try in a table that exists but lacks them, each as the end of its path, with what to
 /// write instead.
-const TABLE_HINTS: [(&str, &str); 3] = [
+const TABLE_HINTS: [(&str, &str); 4] = [
+    (
+        "clients.retries.per_try_timeout",
+        "the timeout of one try is `clients.timeout`",
+    ),
     (
         "retries.per_try_timeout",
         "the timeout of one attempt is `timeouts.attempt`",
@@ -74,7 +77,13 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
             hint.to_owned()
         } else if is_top_level && !error.origin.is_option() {
             misplaced.push(name.to_owned());
-            format!("`{name}` is a top-level key; move it above the first [section]")
+            format!(
+                "`{name}` is a top-level key; if you mean that key, move it above the first [section]"
+            )
+        } else if let Some(key) = find_key_outside_of_policies(error, keys) {
+            format!(
+                "`{key}` cannot be set in the table of this policy; set it for the whole scenario"
+            )
         } else if let Some(guess) = guess_keys(error, keys) {
             error.is_fix_a_guess = true;
             guess
@@ -100,6 +109,13 @@ fn find_fixed_hint(key: &str) -> Option<&'static str> {
     Some(hint)
 }
 
+/// Returns the key that `error` found in the table of a policy, if that key is valid outside of `[policy]`.
+fn find_key_outside_of_policies(error: &ConfigError, keys: &[KeyDoc]) -> Option<&'static str> {
+    let written = policy_parameter(error.whole_key.as_deref()?)?;
+    let key = keys.iter().find(|key| key.path == written)?;
+    Some(key.path)
+}
+
 /// Formats a "did you mean" hint with the keys that resemble the unknown key in `error`. Returns `None` if
 /// no key does, or if the error already has better advice.
 fn guess_keys(error: &ConfigError, keys: &[KeyDoc]) -> Option<String> {
@@ -122,13 +138,18 @@ fn guess_keys(error: &ConfigError, keys: &[KeyDoc]) -> Option<String> {
 }
 
 /// Returns the paths of the `keys` that share a word with the path `written`. Paths that share more words
-/// come first, and then the shorter ones. A word of the last segment of `written` counts twice.
+/// come first, then keys before tables, and then the shorter paths. A word of the last segment of `written` counts twice.
 fn rank_by_shared_words(written: &str, keys: &[KeyDoc]) -> Vec<String> {
     let all_words = split_words(policy_parameter(written).unwrap_or(written));
     let last_words = split_words(last_segment(written));
 
     let mut ranked = Vec::new();
-    for key in keys.iter().filter(|key| !path_covers("faults", key.path)) {
+    for key in keys {
+        // The user is already in the tables that enclose `written`.
+        if path_covers("faults", key.path) || path_covers(key.path, written) {
+            continue;
+        }
+
         // The name of a policy says nothing about its parameters, which many policies share.
         let (path, words) = match policy_parameter(key.path) {
             Some(parameter) => (format!("policy.NAME.{parameter}"), split_words(parameter)),
@@ -139,24 +160,13 @@ fn rank_by_shared_words(written: &str, keys: &[KeyDoc]) -> Vec<String> {
             words.intersection(&all_words).count() + words.intersection(&last_words).count();
         if shared > 0 {
             let length = split_words(&path).len();
-            ranked.push((Reverse(shared), length, path));
+            let rank = (Reverse(shared), key.shape.is_table(), length);
+            ranked.push((rank, path));
         }
     }
 
-    ranked.sort_by_key(|(shared, length, _)| (*shared, *length));
-    unique(ranked.into_iter().map(|(.., path)| path))
-}
-
-/// Returns the words of a dotted `path` without a final `s`, and without list indices.
-fn split_words(path: &str) -> BTreeSet<&str> {
-    let mut words = BTreeSet::new();
-    for word in path.split(['.', '_', '-']) {
-        let is_index = word == "N" || word.parse::<u32>().is_ok();
-        if !is_index {
-            words.insert(word.strip_suffix('s').unwrap_or(word));
-        }
-    }
-    words
+    ranked.sort_by_key(|(rank, _)| *rank);
+    unique(ranked.into_iter().map(|(_, path)| path))
 }
 
 /// Returns the part of `path` that follows `policy.NAME.`, if the path is inside the table of a policy.
@@ -198,14 +208,14 @@ mod tests {
             "timeouts",
             "a.b.timeout",
             "a.timeout",
-            "retries.timeout",
-            "seed",
+            "retries.a_timeout",
+            "retries",
         ];
         let keys = paths.map(|path| KeyDoc::table(path, ""));
         assert_eq!(
             rank_by_shared_words("retries.timeout", &keys),
             [
-                "retries.timeout",
+                "retries.a_timeout",
                 "timeouts",
                 "a.timeout",
                 "a.b.timeout",
@@ -226,6 +236,7 @@ mod tests {
         for (written, expected) in [
             ("nodes.count", "did you mean `balancers`?"),
             ("heartbeat.intervall", "did you mean `interval`?"),
+            ("timeout", "did you mean `clients.timeout`"),
             ("backlog", "did you mean `servers.0.backlog`"),
             (
                 "balancers.connect_timeout",
@@ -233,6 +244,14 @@ mod tests {
             ),
             ("workload.retries.max", "did you mean `retries.max`"),
             ("limits.queue.timeout", "`on_no_server.queue.timeout`"),
+            (
+                "policy.random.retries.max",
+                "`retries.max` cannot be set in the table of this policy",
+            ),
+            (
+                "policy.nginx.workload.idempotent",
+                "set it for the whole scenario",
+            ),
             ("retries.per_try_timeout", "is `timeouts.attempt`"),
             (
                 "clients.count",

@@ -1,5 +1,7 @@
 //! "Did you mean" suggestions for misspelled words.
 
+use std::collections::BTreeSet;
+
 use crate::util::format::unique;
 
 /// Maximum number of names in one hint.
@@ -9,20 +11,33 @@ const MIN_SUBSTRING_BYTES: usize = 4;
 /// A longer word is cut to this many characters, which bounds the cost of its edit distances.
 const MAX_COMPARED_CHARS: usize = 64;
 
+/// Returns `word` as lbsim spells its names: in lowercase, with underscores, and with `balancer` for `node`.
+/// The specification calls a load balancer a node, so its readers try that word.
+pub fn normalize(word: &str) -> String {
+    let word = word.to_lowercase().replace(['-', ' '], "_");
+    word.replace("node", "balancer")
+}
+
+/// Returns the words of a dotted `path` without a final `s`, and without list indices.
+pub fn split_words(path: &str) -> BTreeSet<&str> {
+    let mut words = BTreeSet::new();
+    for word in path.split(['.', '_']) {
+        let is_index = word == "N" || word.parse::<u32>().is_ok();
+        if !is_index {
+            words.insert(word.strip_suffix('s').unwrap_or(word));
+        }
+    }
+    words
+}
+
 /// Returns the entry of `names` that `word` most likely means.
 ///
 /// That is the entry with the smallest edit distance, if the distance is 1 or at most a third of
 /// the longer word. Otherwise it is the shortest entry that contains `word`. Ties go to the first
 /// entry.
 pub fn nearest<'k>(word: &str, names: &[&'k str]) -> Option<&'k str> {
-    let word: String = word
-        .chars()
-        .take(MAX_COMPARED_CHARS)
-        .collect::<String>()
-        .to_lowercase()
-        .replace('-', "_")
-        // The specification calls a load balancer a node, so its readers try that word.
-        .replace("node", "balancer");
+    let start: String = word.chars().take(MAX_COMPARED_CHARS).collect();
+    let word = normalize(&start);
 
     let closest = names
         .iter()
@@ -54,7 +69,7 @@ pub fn did_you_mean(word: &str, names: &[&str]) -> Option<String> {
 /// Formats a "did you mean" hint with up to [`MAX_SUGGESTIONS`] entries of `names`: the [`nearest`]
 /// one, then those that contain `word`. Use it if `names` is too long to print.
 pub(crate) fn did_you_mean_any(word: &str, names: &[&str]) -> Option<String> {
-    let word = word.to_lowercase().replace('-', "_");
+    let word = normalize(word);
     let containing = names
         .iter()
         .copied()

@@ -71,6 +71,12 @@ fn is_duration_for_distribution(error: &ConfigError) -> bool {
     parse_duration(value.trim_matches(['"', '\''])).is_ok() && KEYS.iter().any(is_distribution)
 }
 
+/// Returns whether the user gave a plain value to a table, as in `timeouts = "1s"`, and got no advice yet.
+fn is_value_for_table(error: &ConfigError) -> bool {
+    let is_table = |key: &KeyDoc| key.path == error.key && key.shape == Shape::Table;
+    error.kind == ErrorKind::WrongType && error.fix.is_none() && KEYS.iter().any(is_table)
+}
+
 /// Returns a fix for a key that takes either a word such as `"off"` or a table, but was given
 /// another type of value. Returns `None` for any other error.
 fn describe_switch(error: &ConfigError) -> Option<String> {
@@ -114,6 +120,9 @@ pub fn with_hint(error: &ConfigError) -> ConfigError {
         error.clone().fix("change it here, or with --warmup TIME")
     } else if is_duration_for_distribution(error) {
         error.clone().fix(suggest_distribution(error))
+    } else if is_value_for_table(error) {
+        let fix = format!("set one of its keys; see `lbsim list keys {}`", error.key);
+        error.clone().fix(fix)
     } else {
         error.clone()
     }
@@ -153,6 +162,16 @@ mod tests {
     #[test]
     fn one_mistake_gives_one_error_with_its_fix() {
         for (valid, mistake, fix) in [
+            (
+                "name = 'a'",
+                "timeouts = '1s'",
+                "set one of its keys; see `lbsim list keys timeouts`",
+            ),
+            (
+                "name = 'a'",
+                "balancers = 4",
+                "the number of load balancers is `balancers.count`; for example, write `count = 8` in [balancers]",
+            ),
             ("concurrency", "concurency", "did you mean `concurrency`?"),
             (
                 "arrivals.poisson.rate",

@@ -32,6 +32,8 @@ service_time.exponential = { mean = "50ms" }
 
 [workload]
 arrivals.poisson = { rate = "60%" }
+
+[clients]
 timeout = "1s"
 
 [policy.round_robin]

@@ -319,7 +319,8 @@ fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
     let mut missing = Vec::new();
     for default in defaults {
         let key = default["key"].as_str().expect("text");
-        if HEADING_KEYS.iter().any(|part| key.contains(part)) {
+        let needs_key = key.starts_with("clients.retries.") || key == "timeouts.abort_on_close";
+        if !needs_key && HEADING_KEYS.iter().any(|part| key.contains(part)) {
             continue;
         }
         let setting = format!("{key}={}", default["values"][0].as_str().expect("text"));
