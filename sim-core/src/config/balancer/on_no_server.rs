@@ -4,7 +4,8 @@
 //! small healthy fleet. If the load balancer rejected those requests, the errors would hide the effect of
 //! any fault. The requests therefore wait at the load balancer, as they do in HAProxy.
 
-use crate::config::{GateSetting, OnNoServer, Scenario};
+use crate::config::{OnNoServer, Scenario};
+use crate::policy::view::Gate;
 use crate::settings::Value;
 use crate::settings::units::MAX_DURATION_NS;
 use crate::util::time::{MILLISECOND, Nanos};
@@ -20,7 +21,7 @@ impl Scenario {
     /// Derives the keys of `on_no_server` that the file `root` does not state, if the policy has a
     /// capacity gate and is not a real proxy.
     pub(crate) fn derive_on_no_server(&mut self, root: &Value) {
-        if self.policy.capacity_gate() != GateSetting::On || self.policy.system().is_some() {
+        if self.policy.capacity_gate() != Some(Gate::On) || self.policy.system().is_some() {
             return;
         }
         if !root.has("on_no_server") {
