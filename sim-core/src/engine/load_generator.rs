@@ -13,7 +13,7 @@ use crate::util::time::Nanos;
 pub struct Request {
     /// When it arrives.
     pub at_ns: Nanos,
-    /// The index of the load balancer that receives it.
+    /// The load balancer that receives it.
     pub node: NodeId,
     /// What determines its service time at any server.
     pub work: Work,

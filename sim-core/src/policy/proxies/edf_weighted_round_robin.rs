@@ -351,7 +351,7 @@ mod tests {
         assert_eq!(turns[..10], [0, 9, 1, 3, 7, 8, 4, 2, 5, 6]);
         assert_eq!(turns[10..20], [5, 6, 7, 1, 0, 9, 3, 2, 8, 4]);
         assert_eq!(turns[20..], [8, 4, 0, 7, 5, 6, 1, 2, 9, 3]);
-        assert_eq!(heap.pick(|_| 1.0, |server| server == 2), Some(2));
+        assert_eq!(heap.pick(|_| 1.0, |position| position == 2), Some(2));
         assert_eq!(heap.pick(|_| 1.0, |_| false), None);
     }
 

@@ -105,7 +105,10 @@ impl<T: HashTable + Debug + Send + Sync + 'static> Policy for Rehash<T> {
             .take(tries)
             .find(|&server| self.peers.is_usable(candidates, server));
         match usable {
-            Some(server) => Some(self.peers.record_selection(server, candidates.at_ns())),
+            Some(server) => {
+                self.peers.record_selection(server, candidates.at_ns());
+                Some(server)
+            }
             None => self.peers.choose(candidates, stream),
         }
     }

@@ -64,7 +64,8 @@ impl Policy for WeightedTwoChoices {
                 let is_first_less = in_flight(server) * peers.weight(first)
                     > in_flight(first) * peers.weight(server);
                 let server = if is_first_less { first } else { server };
-                return Some(peers.record_selection(server, candidates.at_ns()));
+                peers.record_selection(server, candidates.at_ns());
+                return Some(server);
             } else {
                 first = Some(server);
             }
