@@ -160,7 +160,10 @@ pub fn check_experiment(proxy: Option<&RealProxy>, experiment: &str) {
         .iter()
         .filter(|recording| recording.otherwise.is_empty());
     let claim = format!("{} of {} runs", agreeing.count(), recordings.len());
-    assert_quoted(&claim, &[RECORD, SUMMARY]);
+    // A new row is measured before the docs can count it.
+    if proxy.is_none() {
+        assert_quoted(&claim, &[RECORD, SUMMARY]);
+    }
 
     recordings.retain(|Recording { cell, test, .. }| {
         let name = format!("{cell} {test}");

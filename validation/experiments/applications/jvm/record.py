@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures a JVM server behind HAProxy, and writes the access logs and truth.csv.
+"""Measures a JVM server behind HAProxy, and writes the access logs and measured.csv.
 
 Usage: record.py OUTPUT_DIRECTORY
 
@@ -115,7 +115,7 @@ class Clients:
 
 
 async def measure(server, run, argument):
-    """Runs one phase behind a new HAProxy. Returns its columns of truth.csv and its access log."""
+    """Runs one phase behind a new HAProxy. Returns its columns of measured.csv and its access log."""
     with tempfile.TemporaryFile() as log:
         proxy = subprocess.Popen(["haproxy", "-db", "-f", HERE / "haproxy.cfg"], stdout=log)
         try:
@@ -155,7 +155,7 @@ async def record(server, directory):
         rows.append({"fleet": "jvm", "phase": f"x{factor}", **row})
     row, _ = await measure(server, Clients.run_closed_loop, SATURATION_S)
     rows.append({"fleet": "jvm", "phase": "sat", **row})
-    with open(directory / "truth.csv", "w", encoding="utf-8") as file:
+    with open(directory / "measured.csv", "w", encoding="utf-8") as file:
         table = csv.DictWriter(file, rows[0], lineterminator="\n")
         table.writeheader()
         table.writerows(rows)
@@ -177,7 +177,7 @@ def start_server():
 
 def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    if len(sys.argv) != 2:
+    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
     directory = Path(sys.argv[1])
     directory.mkdir(parents=True, exist_ok=True)
