@@ -45,7 +45,8 @@ jobs:
       # The allocator of the static program is written in C.
       - if: ${{ endsWith(matrix.target, '-musl') }}
         run: sudo apt-get update && sudo apt-get install -y musl-tools
-      - run: cargo xtask wheel
+      # xtask itself must run on the runner. Only the wheel is built for `CARGO_BUILD_TARGET`.
+      - run: cargo run --quiet --release --bin xtask --target host-tuple -- wheel
       # `publish` waits for all these jobs, so a program that does not start stops the release.
       - name: Start the program
         if: ${{ !matrix.cross }}
