@@ -6,8 +6,9 @@ use sim_core::util::format::unique;
 
 /// Formats a "did you mean" hint for the unknown metric `name`. Returns `None` if no metric resembles it.
 ///
-/// The hint names the metric that `name` misspells, and then the metrics that `lbsim list metrics NAME`
-/// finds: first by their name, and then by their description.
+/// The hint starts with the metrics whose name contains `name`, then has the metric that `name` misspells,
+/// and ends with those whose description mentions `name`. Like `lbsim list metrics NAME`, it therefore finds
+/// `goodput_per_s` for `throughput`.
 pub fn suggest_metrics(name: &str) -> Option<String> {
     if name.is_empty() {
         return None;
@@ -27,7 +28,7 @@ pub fn suggest_metrics(name: &str) -> Option<String> {
 
     let misspelled = nearest(name, &names);
     did_you_mean_one_of(&unique(
-        misspelled.into_iter().chain(named).chain(described),
+        named.into_iter().chain(misspelled).chain(described),
     ))
 }
 
@@ -40,7 +41,7 @@ mod tests {
         for (name, expected) in [
             ("eror_rate", "error_rate"),
             ("max_node_requests_per_s", "max_balancer_requests_per_s"),
-            ("over_mean", "load_max_over_mean"),
+            ("over_mean", "imbalance_max_over_mean"),
             ("throughput", "goodput_per_s"),
         ] {
             let hint = suggest_metrics(name).unwrap_or_default();
