@@ -38,6 +38,7 @@ const EXTERNAL: &[&str] = &[
     "DIR/validation.csv",
     // Examples of a user's files.
     "access.csv",
+    "ranking.toml",
     "p99.svg",
     "app.jsonl",
     "cache.toml",
