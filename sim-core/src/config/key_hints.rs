@@ -84,9 +84,9 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
             format!(
                 "`{key}` cannot be set in the table of this policy; set it for the whole scenario"
             )
-        } else if let Some(guess) = guess_keys(error, keys) {
-            error.is_fix_a_guess = true;
-            guess
+        } else if let Some(hint) = suggest_similar_keys(error, keys) {
+            error.lists_similar_keys = true;
+            hint
         } else {
             continue;
         };
@@ -118,7 +118,7 @@ fn find_key_outside_of_policies(error: &ConfigError, keys: &[KeyDoc]) -> Option<
 
 /// Formats a "did you mean" hint with the keys that resemble the unknown key in `error`. Returns `None` if
 /// no key does, or if the error already has better advice.
-fn guess_keys(error: &ConfigError, keys: &[KeyDoc]) -> Option<String> {
+fn suggest_similar_keys(error: &ConfigError, keys: &[KeyDoc]) -> Option<String> {
     let written = error.whole_key.as_deref()?;
     // The list of allowed keys is short and complete for a fault.
     if path_covers("faults", written) {
@@ -138,7 +138,8 @@ fn guess_keys(error: &ConfigError, keys: &[KeyDoc]) -> Option<String> {
 }
 
 /// Returns the paths of the `keys` that share a word with the path `written`. Paths that share more words
-/// come first, then keys before tables, and then the shorter paths. A word of the last segment of `written` counts twice.
+/// come first, then keys before tables, and then the shorter paths. A word of the last segment of `written`
+/// counts twice.
 fn rank_by_shared_words(written: &str, keys: &[KeyDoc]) -> Vec<String> {
     let all_words = split_words(policy_parameter(written).unwrap_or(written));
     let last_words = split_words(last_segment(written));

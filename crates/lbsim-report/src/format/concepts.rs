@@ -84,7 +84,7 @@ impl Concept {
             (ErrorKind::UnknownKey, [QuickFix::Replace(name)]) => {
                 !contains_any(name, &concept.names)
             }
-            (ErrorKind::UnknownKey, _) => error.fix.is_none() || error.is_fix_a_guess,
+            (ErrorKind::UnknownKey, _) => error.fix.is_none() || error.lists_similar_keys,
             // The parser reports `--set servers.capacity=8` as an invalid index.
             _ => table == "servers",
         };
