@@ -125,7 +125,7 @@ fn suggest_similar_keys(error: &ConfigError, keys: &[KeyDoc]) -> Option<String> 
         return None;
     }
 
-    // A name that another table has is misplaced rather than misspelled.
+    // A name that is valid in another table is misplaced rather than misspelled.
     let name = last_segment(&error.key);
     let is_known_name = keys.iter().any(|key| last_segment(key.path) == name);
     let has_other_advice = error.fix.is_some() && error.quick_fixes.is_empty();
