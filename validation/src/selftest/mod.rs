@@ -102,7 +102,8 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
     }
 
     // Saved results are reused only if this label is the same.
-    let full_digest = digest_program_and_tables()?;
+    let program = fs::read(std::env::current_exe()?)?;
+    let full_digest = digest_with_tables(program);
     let short_digest = &full_digest[..12];
     let max_events = args.max_events();
     let measured_by = format!("{short_digest} seed {} events {max_events}", args.seed);
@@ -125,13 +126,13 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
     show(args, &selftest)
 }
 
-/// Returns a digest that changes if the simulator or a known value changes.
-fn digest_program_and_tables() -> Result<String, Failure> {
-    let mut bytes = fs::read(std::env::current_exe()?)?;
+/// Returns a digest that changes if the bytes of the `program` or a known value change.
+fn digest_with_tables(program: Vec<u8>) -> String {
+    let mut bytes = program;
     for text in files::texts() {
         bytes.extend(text.as_bytes());
     }
-    Ok(digest(&bytes))
+    digest(&bytes)
 }
 
 /// Runs the cases in parallel and returns their results in order. Each case is saved when it
@@ -230,6 +231,13 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+
+    #[test]
+    fn saved_results_depend_on_the_program_and_on_the_tables() {
+        let first = digest_with_tables(vec![1]);
+        assert_ne!(first, digest_with_tables(vec![2]));
+        assert_ne!(first, digest(&[1]));
+    }
 
     #[test]
     fn only_the_default_suite_leaves_out_values() {
