@@ -1,7 +1,7 @@
 //! Describes whether the assertions in a scenario's `[expect]` table passed.
 
 use lbsim_runner::censor::NoResponse;
-use sim_core::metrics::{MetricId, MetricRef};
+use sim_core::metrics::MetricId;
 
 use crate::analysis::assertions::Assertion;
 use crate::format::{number, style};
@@ -20,8 +20,7 @@ pub fn describe(assertion: &Assertion) -> String {
         pass,
     } = assertion;
     let mean = mean.map_or("unknown".to_owned(), number::plain);
-    let is_success_rate =
-        MetricRef::parse(metric).is_some_and(|metric| metric.id == MetricId::SuccessRate);
+    let is_success_rate = metric.id == MetricId::SuccessRate;
     let remark = match no_response {
         Some(NoResponse::MostFailed) => ", but most requests failed",
         Some(_) => ", which is the timeout",
@@ -34,5 +33,6 @@ pub fn describe(assertion: &Assertion) -> String {
     } else {
         style::fail("FAIL")
     };
-    format!("{result}  {policy}: {metric} {comparison} {bound} (actual: {mean}{remark})")
+    let name = metric.name;
+    format!("{result}  {policy}: {name} {comparison} {bound} (actual: {mean}{remark})")
 }

@@ -113,6 +113,20 @@ pub struct Metric {
     get: fn(&Scenario, &RunResult) -> Option<f64>,
 }
 
+/// Metrics are equal if they measure the same quantity of the same requests.
+impl PartialEq for Metric {
+    fn eq(&self, other: &Self) -> bool {
+        (self.id, self.scope) == (other.id, other.scope)
+    }
+}
+
+/// A metric is serialized as its name.
+impl serde::Serialize for Metric {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name)
+    }
+}
+
 #[doc(hidden)]
 impl Metric {
     /// Returns whether the values are times.
