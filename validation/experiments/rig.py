@@ -62,7 +62,7 @@ class Server:
         self.spans, self.header = collections.deque(maxlen=1000), b""
 
     def latency_ms(self):
-        """The reported latency as lbsim defines it: weight 0.1 per request, decay 10 s."""
+        """A moving average, in which each request has the weight 0.1. It decays over 10 s from the last completion."""
         idle_s = now() - self.completed_at if self.completed_at else 0
         return 1000 * self.mean_s * math.exp(-idle_s / 10)
 

@@ -1,9 +1,10 @@
-"""The commissioned load balancer as a real program. It needs only Python.
+"""The default policy, `lowest_latency`, as a real program. It needs no proxy.
 
 Usage: python3 -m commission.record CELL RUN.
 
 A client, the load balancers and the servers use TCP, and heartbeats use UDP, all in one process. The program
-was written from the commission's text, without lbsim's code. That text leaves these choices open:
+was written from the specification (docs/explanation/requirements.md), without lbsim's code. The specification
+leaves these choices open:
 
 - A heartbeat has the requests in service, without the queue, and the mean latency since the last one.
 - It reaches all load balancers at once. Each corrects it by its own requests and responses since then.

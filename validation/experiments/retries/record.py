@@ -14,7 +14,7 @@ import rig
 
 SERVERS, WORKERS, BACKLOG, SERVICE_S = 4, 4, 511, 0.1
 RATE_PER_S, SPIKE_START_S, SPIKE_END_S, DURATION_S, TIMEOUT_S = 104, 5, 25, 62, 1
-# The retry budget starts and ends at these numbers of retries, as in lbsim.
+# The retries that the budget starts with, and the most that it can save, as in lbsim.
 INITIAL_TOKENS, MAX_TOKENS = 10, 100
 
 

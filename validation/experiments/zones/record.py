@@ -145,7 +145,8 @@ class Fleet:
     def period(self):
         if self.returned_at is None:
             return 0
-        return int((rig.now() - self.returned_at) * PERIODS_PER_SLOW_START // SLOW_START_S)
+        period = int((rig.now() - self.returned_at) * PERIODS_PER_SLOW_START // SLOW_START_S)
+        return min(period, PERIODS_PER_SLOW_START)
 
     async def serve(self, place, has_failed, reader, writer):
         try:
