@@ -14,6 +14,7 @@ mod verdicts;
 mod why;
 
 use std::env;
+use std::panic::{self, AssertUnwindSafe};
 
 use rayon::prelude::*;
 
@@ -85,7 +86,7 @@ fn list_failures(index: usize) -> Vec<String> {
     let mut failures = Vec::new();
     for seed in seeds {
         let mut case = Case::new((index << 24 | seed) as u64);
-        match oracle(&mut case) {
+        match check_case(oracle, &mut case) {
             Ok(()) => {}
             Err(Failure::Refused(_)) => continue,
             Err(Failure::Wrong(reason)) => {
@@ -102,4 +103,18 @@ fn list_failures(index: usize) -> Vec<String> {
 
     failures.push(format!("lbsim refuses too many commands of {name}"));
     failures
+}
+
+/// Runs `oracle` on `case`. A panic fails only that case, so that it cannot hide the failures of the others.
+fn check_case(oracle: Oracle, case: &mut Case) -> OracleResult<()> {
+    match panic::catch_unwind(AssertUnwindSafe(|| oracle(case))) {
+        Ok(outcome) => outcome,
+        Err(_) => Err(Failure::Wrong("the oracle panicked".to_owned())),
+    }
+}
+
+#[test]
+fn a_panic_of_an_oracle_fails_only_its_case() {
+    let outcome = check_case(|_| panic!("a defect in the oracle"), &mut Case::new(0));
+    assert!(matches!(outcome, Err(Failure::Wrong(_))));
 }

@@ -332,9 +332,11 @@ fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
     }
 
     // Of the defaults of routine events, the screen needs only one.
-    let counter = Counter::deserialize(&assumption["counter"]).expect("a counter");
+    let counter =
+        Option::<Counter>::deserialize(&assumption["counter"]).expect("a counter or null");
+    let is_routine = counter.is_some_and(Counter::is_routine);
     require!(
-        missing.is_empty() || counter.is_routine() && missing.len() < defaults.len(),
+        missing.is_empty() || is_routine && missing.len() < defaults.len(),
         "{missing:?} are not shown"
     );
     Ok(())
