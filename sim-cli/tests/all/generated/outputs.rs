@@ -15,7 +15,8 @@ use super::case::{Case, Means, OracleResult, items, require, total};
 use crate::support::sandbox::{Row, collapse_whitespace};
 
 /// Parts of the keys whose defaults the heading of a screen can state in words instead of as `key=value`.
-const HEADING_KEYS: [&str; 9] = [
+const HEADING_KEYS: [&str; 10] = [
+    "keepalive",
     "outlier_detection.base_time",
     "timeout",
     "health_checks.",
@@ -315,6 +316,10 @@ fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
     // If the heading explains the failures, the screen names only some of the defaults.
     let is_brief = outputs.screen.contains("Detection:") && outputs.screen.contains("Retries:");
 
+    let counter =
+        Option::<Counter>::deserialize(&assumption["counter"]).expect("a counter or null");
+    let is_routine = counter.is_some_and(Counter::is_routine);
+
     let defaults = items(&assumption["defaults"]);
     let mut missing = Vec::new();
     for default in defaults {
@@ -325,16 +330,18 @@ fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
         }
         let setting = format!("{key}={}", default["values"][0].as_str().expect("text"));
         let is_in_report = outputs.page.contains(&escape(&setting));
-        let is_named = outputs.is_shown(&setting) || is_brief && is_in_report;
+        // The report can state the default of a routine event in words, as in "Gossip: every 200 ms".
+        let is_named = if outputs.screen.contains(&setting) {
+            is_in_report || is_routine
+        } else {
+            is_brief && is_in_report
+        };
         if !is_named {
             missing.push(setting);
         }
     }
 
     // Of the defaults of routine events, the screen needs only one.
-    let counter =
-        Option::<Counter>::deserialize(&assumption["counter"]).expect("a counter or null");
-    let is_routine = counter.is_some_and(Counter::is_routine);
     require!(
         missing.is_empty() || is_routine && missing.len() < defaults.len(),
         "{missing:?} are not shown"
