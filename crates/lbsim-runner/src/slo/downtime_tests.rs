@@ -231,9 +231,50 @@ fn rare_errors_that_never_end_meet_a_limit_on_their_rate_but_not_on_their_number
         assert!(point.mean(MetricId::ErrorRate).is_some(), "{fault}");
 
         for (limit, verdict) in point.judge().checks {
-            let is_on_count = limit.name() == MetricId::Errors.name();
+            let is_on_count = limit.is_on(MetricId::Errors);
             assert_eq!(verdict, if is_on_count { expected } else { Met }, "{fault}");
         }
+    }
+}
+
+/// One of 200 servers fails at 5 s, and would get 2 requests per second. The run ends at 20 s, so a long ejection
+/// covers all the time afterward.
+#[test]
+fn rare_errors_are_final_only_if_their_server_never_returns() {
+    let fleet = "servers.0.count = 200; workload.arrivals.poisson.rate = '400/s'; clients.timeout = '100ms'";
+    let ejects_for = |time| {
+        format!(
+            "heartbeat = 'off'; outlier_detection = {{ consecutive_failures = 2, base_time = '{time}', interval = '1s' }}"
+        )
+    };
+    let [brief_ejection, long_ejection] = ["1s", "60s"].map(ejects_for);
+    let heartbeats = "heartbeat = { interval = '200ms', failure_timeout = '1s' }";
+    let both =
+        format!("{long_ejection}; heartbeat = {{ interval = '1s', failure_timeout = '4s' }}");
+
+    for (fault, detection, is_lower_bound) in [
+        ("crash.mode = 'hang'", brief_ejection.as_str(), true),
+        ("crash.mode = 'hang'", &long_ejection, true),
+        ("crash = {}", &long_ejection, true),
+        ("fail_fast = {}", &long_ejection, true),
+        ("slow.factor = 10", &long_ejection, true),
+        ("for = '5s', crash.mode = 'hang'", &long_ejection, false),
+        ("for = '5s', fail_fast = {}", &long_ejection, false),
+        ("crash.mode = 'hang'", heartbeats, false),
+        ("crash.mode = 'hang'", &both, false),
+        ("flap = { period = '3s', up = 0.5 }", heartbeats, true),
+    ] {
+        let point = simulate_fault(
+            &format!("at = '5s', {fault}"),
+            &format!("{fleet}; {detection}"),
+        );
+        let errors = point.read(MetricId::Errors).expect("a value").estimate;
+
+        assert!(errors.mean > 0.0, "{fault}; {detection}");
+        assert_eq!(
+            errors.is_lower_bound, is_lower_bound,
+            "{fault}; {detection}"
+        );
     }
 }
 

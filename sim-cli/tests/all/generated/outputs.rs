@@ -15,8 +15,7 @@ use super::case::{Case, Means, OracleResult, items, require, total};
 use crate::support::sandbox::{Row, collapse_whitespace};
 
 /// Parts of the keys whose defaults the heading of a screen can state in words instead of as `key=value`.
-const HEADING_KEYS: [&str; 10] = [
-    "keepalive",
+const HEADING_KEYS: [&str; 9] = [
     "outlier_detection.base_time",
     "timeout",
     "health_checks.",
@@ -26,6 +25,13 @@ const HEADING_KEYS: [&str; 10] = [
     "max_fails",
     "discovery.",
     "retries.",
+];
+
+/// Defaults that an output can state in words, each with a regular expression for the words.
+const REWORDED_DEFAULTS: [(&str, &str); 3] = [
+    ("keepalive=true", "idle connections are reused"),
+    ("keepalive=false", "each attempt opens a connection"),
+    ("gossip.interval=200ms", "Gossip:? ?every 200 ms"),
 ];
 
 /// Groups of options, of which a command takes at most one each. Brackets enclose the values that the
@@ -328,15 +334,11 @@ fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
         if !needs_key && HEADING_KEYS.iter().any(|part| key.contains(part)) {
             continue;
         }
+
         let setting = format!("{key}={}", default["values"][0].as_str().expect("text"));
-        let is_in_report = outputs.page.contains(&escape(&setting));
-        // The report can state the default of a routine event in words, as in "Gossip: every 200 ms".
-        let is_named = if outputs.screen.contains(&setting) {
-            is_in_report || is_routine
-        } else {
-            is_brief && is_in_report
-        };
-        if !is_named {
+        let is_in_report = states_default(&outputs.page, &setting, escape);
+        let is_on_screen = states_default(&outputs.screen, &setting, str::to_owned);
+        if !is_in_report || !(is_on_screen || is_brief) {
             missing.push(setting);
         }
     }
@@ -347,6 +349,14 @@ fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
         "{missing:?} are not shown"
     );
     Ok(())
+}
+
+/// Returns whether `output` states `setting`, as `key=value` or in words. `encode` converts text to the format of
+/// `output`.
+fn states_default(output: &str, setting: &str, encode: fn(&str) -> String) -> bool {
+    let mut rewordings = REWORDED_DEFAULTS.iter();
+    output.contains(&encode(setting))
+        || rewordings.any(|(default, words)| *default == setting && regex(words).is_match(output))
 }
 
 /// Each value that the user sets is on the screen and in the setup of the report, unless it has no

@@ -37,8 +37,9 @@ fn draw_slow_return(case: &mut Case) -> String {
     let policy = case.pick(
         "round_robin least_connections aws_alb grpc envoy nginx(fail_timeout=40s) haproxy(health_checks.rise=20)",
     );
-    let fault =
-        case.pick("crash(for=2s) crash(for=70s) fail_fast(for=70s) hang add restart(servers=1)");
+    let fault = case.pick(
+        "crash(for=2s) crash(for=70s) fail_fast(for=70s) fail_fast hang add restart(servers=1)",
+    );
     let setting = case.pick(
         "slow_start.window=120s servers.0.cold_start={factor=3,decay=\"30s\"} \
          servers.0.liveness.interval=10s outlier_detection.max_ejected=0.5",
