@@ -248,6 +248,8 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
         )
     };
     let [brief_ejection, long_ejection] = ["1s", "60s"].map(ejects_for);
+    let static_list = format!("{long_ejection}; discovery.delay = 'never'");
+    let hang_and_harmless_fault = "for = '5s', crash = { servers = '0..1', mode = 'hang' } }, { at = '5s', slow = { servers = '1..2', factor = 2 }";
     let heartbeats = "heartbeat = { interval = '200ms', failure_timeout = '1s' }";
     let both =
         format!("{long_ejection}; heartbeat = {{ interval = '1s', failure_timeout = '4s' }}");
@@ -258,6 +260,10 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
         ("crash = {}", &long_ejection, true),
         ("fail_fast = {}", &long_ejection, true),
         ("slow.factor = 10", &long_ejection, true),
+        ("pause = {}", &long_ejection, true),
+        ("pause = {}", "heartbeat = 'off'", true),
+        ("remove = {}", &static_list, true),
+        (hang_and_harmless_fault, &long_ejection, false),
         ("for = '5s', crash.mode = 'hang'", &long_ejection, false),
         ("for = '5s', fail_fast = {}", &long_ejection, false),
         ("crash.mode = 'hang'", heartbeats, false),
