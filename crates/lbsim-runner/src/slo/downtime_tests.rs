@@ -237,51 +237,111 @@ fn rare_errors_that_never_end_meet_a_limit_on_their_rate_but_not_on_their_number
     }
 }
 
-/// One of 200 servers fails at 5 s, and would get 2 requests per second. The run ends at 20 s, so a long ejection
-/// covers all the time afterward.
+/// Simulates a fault at 5 s in a fleet of 200 servers, each of which gets 2 requests per second. Checks the number
+/// of errors to within 30%, and whether the number is a lower bound.
+fn check_rare_errors(fault: &str, changes: &str, expected: f64, is_lower_bound: bool) {
+    let fleet = "servers.0.count = 200; workload.arrivals.poisson.rate = '400/s'; clients.timeout = '100ms'";
+    let point = simulate_fault(
+        &format!("at = '5s', {fault}"),
+        &format!("{fleet}; {changes}"),
+    );
+    let errors = point.read(MetricId::Errors).expect("a value").estimate;
+
+    let is_close = (errors.mean - expected).abs() <= 0.3 * expected;
+    assert!(is_close, "{fault}; {changes}: {errors:?}");
+    assert_eq!(errors.is_lower_bound, is_lower_bound, "{fault}; {changes}");
+}
+
+/// Returns the settings with which only outlier detection notices a failure, after two errors.
+fn eject_for(time: &str) -> String {
+    format!(
+        "heartbeat = 'off'; outlier_detection = {{ consecutive_failures = 2, base_time = '{time}', interval = '1s' }}"
+    )
+}
+
+/// A faulty server that stays in use gets 30 requests until the run ends at 20 s.
+#[test]
+fn rare_errors_keep_growing_only_if_a_lasting_fault_causes_them() {
+    // The limit on the p99 replaces the baseline, and the few requests before the fault prove no rise in the errors.
+    let undetected = "heartbeat = 'off'; discovery.delay = 'never'; slo.p99 = '<= 1s'";
+    for fault in [
+        "crash.mode = 'hang'",
+        "fail_fast = {}",
+        "pause = {}",
+        "remove = {}",
+        "slow.factor = 10",
+    ] {
+        check_rare_errors(fault, undetected, 30.0, true);
+    }
+    check_rare_errors("add.speed = 0.1", "", 30.0, true);
+
+    // Of the 6,800 requests after the warm-up, e^-5 or 0.7% time out anyway, and the fault adds no error.
+    let usual_timeouts = "servers.0.service_time = { exponential.mean = '20ms' }";
+    check_rare_errors("add = {}", usual_timeouts, 48.0, false);
+
+    // One request blocks a server until 19 s, so the errors reach into the time afterward, but they end.
+    let bad_request = "bad_requests = { count = 1, response.slow = '14s' }";
+    check_rare_errors(bad_request, "servers.0.concurrency = 1", 28.0, false);
+}
+
+/// The run ends at 20 s, so an ejection of 60 s covers all the time afterward.
 #[test]
 fn rare_errors_are_final_only_if_their_server_never_returns() {
-    let fleet = "servers.0.count = 200; workload.arrivals.poisson.rate = '400/s'; clients.timeout = '100ms'";
-    let ejects_for = |time| {
-        format!(
-            "heartbeat = 'off'; outlier_detection = {{ consecutive_failures = 2, base_time = '{time}', interval = '1s' }}"
-        )
-    };
-    let [brief_ejection, long_ejection] = ["1s", "60s"].map(ejects_for);
+    let [brief_ejection, long_ejection] = ["1s", "60s"].map(eject_for);
     let static_list = format!("{long_ejection}; discovery.delay = 'never'");
-    let hang_and_harmless_fault = "for = '5s', crash = { servers = '0..1', mode = 'hang' } }, { at = '5s', slow = { servers = '1..2', factor = 2 }";
+    let retries = format!("{long_ejection}; retries = {{ max = 1 }}; balancers.count = 2");
     let heartbeats = "heartbeat = { interval = '200ms', failure_timeout = '1s' }";
     let both =
         format!("{long_ejection}; heartbeat = {{ interval = '1s', failure_timeout = '4s' }}");
 
-    for (fault, detection, is_lower_bound) in [
-        ("crash.mode = 'hang'", brief_ejection.as_str(), true),
-        ("crash.mode = 'hang'", &long_ejection, true),
-        ("crash = {}", &long_ejection, true),
-        ("fail_fast = {}", &long_ejection, true),
-        ("slow.factor = 10", &long_ejection, true),
-        ("pause = {}", &long_ejection, true),
-        ("pause = {}", "heartbeat = 'off'", true),
-        ("remove = {}", &static_list, true),
-        (hang_and_harmless_fault, &long_ejection, false),
-        ("for = '5s', crash.mode = 'hang'", &long_ejection, false),
-        ("for = '5s', fail_fast = {}", &long_ejection, false),
-        ("crash.mode = 'hang'", heartbeats, false),
-        ("crash.mode = 'hang'", &both, false),
-        ("flap = { period = '3s', up = 0.5 }", heartbeats, true),
-    ] {
-        let point = simulate_fault(
-            &format!("at = '5s', {fault}"),
-            &format!("{fleet}; {detection}"),
-        );
-        let errors = point.read(MetricId::Errors).expect("a value").estimate;
+    // Server 0 fails its requests for 5 s, and a permanent fault causes no errors.
+    let temporary = "for = '5s', fail_fast.servers = '0..1'";
+    let [same_is_slow, other_is_slow, other_crashes] = [
+        "slow = { servers = '0..1', factor = 2 }",
+        "slow = { servers = '1..2', factor = 2 }",
+        "crash.servers = '1..2'",
+    ]
+    .map(|permanent| format!("{temporary} }}, {{ at = '5s', {permanent}"));
 
-        assert!(errors.mean > 0.0, "{fault}; {detection}");
-        assert_eq!(
-            errors.is_lower_bound, is_lower_bound,
-            "{fault}; {detection}"
-        );
+    #[rustfmt::skip]
+    let rows = [
+        // Each ejection lasts 1 s longer than the last, so five of them begin, each after two errors.
+        ("crash.mode = 'hang'", brief_ejection.as_str(), 10.0, true),
+        ("crash.mode = 'hang'", &long_ejection, 2.0, true),
+        ("crash = {}", &long_ejection, 2.0, true),
+        ("fail_fast = {}", &long_ejection, 2.0, true),
+        ("slow.factor = 10", &long_ejection, 2.0, true),
+        ("add.speed = 0.1", &long_ejection, 2.0, true),
+        ("pause = {}", &long_ejection, 2.0, true),
+        ("remove = {}", &static_list, 2.0, true),
+        // Each of the five failures goes unnoticed for 1 s.
+        ("flap = { period = '3s', up = 0.5 }", heartbeats, 10.0, true),
+        // The fault that causes the errors ends.
+        ("for = '5s', crash.mode = 'hang'", &long_ejection, 2.0, false),
+        ("for = '5s', fail_fast = {}", &long_ejection, 2.0, false),
+        (&other_is_slow, &long_ejection, 2.0, false),
+        (&same_is_slow, &brief_ejection, 4.0, false),
+        // Retries hide the errors of the ejected server. A load balancer loses its requests for 1 s.
+        ("fail_fast = {} }, { at = '5s', balancer_crash = {}", &retries, 200.0, false),
+        // The load balancer knows that the server is down.
+        ("crash.mode = 'hang'", heartbeats, 2.0, false),
+        ("crash.mode = 'hang'", &both, 2.0, false),
+        (&other_crashes, "view.oracle = true", 10.0, false),
+    ];
+    for (fault, detection, errors, is_lower_bound) in rows {
+        check_rare_errors(fault, detection, errors, is_lower_bound);
     }
+}
+
+/// The ejection ends between 17 and 19.5 s. Since 10 s, the traffic has been too low to reach the slow server again.
+#[test]
+fn rare_errors_keep_growing_if_their_server_has_only_just_returned() {
+    let faults = "slow.factor = 10 }, { at = '10s', spike.factor = 0.01";
+    let nginx = "heartbeat = 'off'; timeouts.attempt = '50ms'; retries.max = 0; \
+        policy = { nginx_random_two.fail_timeout = '12s' }";
+
+    check_rare_errors(faults, &eject_for("12s"), 2.0, true);
+    check_rare_errors(faults, nginx, 1.0, true);
 }
 
 /// The fleet gets 1,000 requests per second and can serve 800, so the wait reaches the timeout of 1 s after 4 s.

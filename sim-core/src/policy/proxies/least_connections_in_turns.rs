@@ -63,7 +63,7 @@ impl Policy for LeastConnectionsInTurns {
         self.0.on_response(server, state, response);
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
-        self.0.has_marked_down(server, at_ns)
+    fn marked_down_until_ns(&self, server: ServerId) -> Option<Nanos> {
+        self.0.marked_down_until_ns(server)
     }
 }

@@ -196,7 +196,7 @@ impl Policy for LeastTime {
         self.peers.on_response(server, state, response);
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
-        self.peers.has_marked_down(server, at_ns)
+    fn marked_down_until_ns(&self, server: ServerId) -> Option<Nanos> {
+        self.peers.marked_down_until_ns(server)
     }
 }

@@ -117,8 +117,8 @@ impl<T: HashTable + Debug + Send + Sync + 'static> Policy for Rehash<T> {
         self.peers.accept_sticky(candidates, server)
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
-        self.peers.has_marked_down(server, at_ns)
+    fn marked_down_until_ns(&self, server: ServerId) -> Option<Nanos> {
+        self.peers.marked_down_until_ns(server)
     }
 
     fn on_state_change(&mut self, server: ServerId, state: &ServerState) {
