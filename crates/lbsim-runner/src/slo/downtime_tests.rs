@@ -290,6 +290,9 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
     let [brief_ejection, long_ejection] = ["1s", "60s"].map(eject_for);
     let static_list = format!("{long_ejection}; discovery.delay = 'never'");
     let retries = format!("{long_ejection}; retries = {{ max = 1 }}; balancers.count = 2");
+    let retries_of_refusals =
+        format!("{brief_ejection}; retries = {{ max = 1, on = ['refused'] }}");
+    let oracle = format!("{long_ejection}; view.oracle = true");
     let heartbeats = "heartbeat = { interval = '200ms', failure_timeout = '1s' }";
     let both =
         format!("{long_ejection}; heartbeat = {{ interval = '1s', failure_timeout = '4s' }}");
@@ -323,10 +326,12 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
         (&same_is_slow, &brief_ejection, 4.0, false),
         // Retries hide the errors of the ejected server. A load balancer loses its requests for 1 s.
         ("fail_fast = {} }, { at = '5s', balancer_crash = {}", &retries, 200.0, false),
+        // The crashed server is tried again afterward, and retries hide its refusals.
+        (&other_crashes, &retries_of_refusals, 4.0, false),
         // The load balancer knows that the server is down.
         ("crash.mode = 'hang'", heartbeats, 2.0, false),
         ("crash.mode = 'hang'", &both, 2.0, false),
-        (&other_crashes, "view.oracle = true", 10.0, false),
+        ("fail_fast.servers = '0..1' }, { at = '8s', crash.servers = '0..1'", &oracle, 2.0, false),
     ];
     for (fault, detection, errors, is_lower_bound) in rows {
         check_rare_errors(fault, detection, errors, is_lower_bound);
