@@ -25,6 +25,7 @@ ip -6 route add default dev out
 echo 'nameserver 198.18.0.53' > "$files/resolv.conf"
 mount --bind "$files/resolv.conf" /etc/resolv.conf
 
+touch "$files/log"
 tcpdump -i out -n -l --immediate-mode 'not ip6 multicast or udp' > "$files/packets" 2> "$files/log" &
 until grep --quiet listening "$files/log"; do kill -0 $!; sleep 0.1; done
 status=0
