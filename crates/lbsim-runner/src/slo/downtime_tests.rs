@@ -237,14 +237,18 @@ fn rare_errors_that_never_end_meet_a_limit_on_their_rate_but_not_on_their_number
     }
 }
 
-/// Simulates a fault at 5 s in a fleet of 200 servers, each of which gets 2 requests per second. Checks the number
-/// of errors to within 30%, and whether the number is a lower bound.
-fn check_rare_errors(fault: &str, changes: &str, expected: f64, is_lower_bound: bool) {
+/// Simulates a fault at 5 s in a fleet of 200 servers, each of which gets 2 requests per second.
+fn simulate_rare_errors(fault: &str, changes: &str) -> Point {
     let fleet = "servers.0.count = 200; workload.arrivals.poisson.rate = '400/s'; clients.timeout = '100ms'";
-    let point = simulate_fault(
+    simulate_fault(
         &format!("at = '5s', {fault}"),
         &format!("{fleet}; {changes}"),
-    );
+    )
+}
+
+/// Checks the number of errors of [`simulate_rare_errors`] to within 30%, and whether the number is a lower bound.
+fn check_rare_errors(fault: &str, changes: &str, expected: f64, is_lower_bound: bool) {
+    let point = simulate_rare_errors(fault, changes);
     let errors = point.read(MetricId::Errors).expect("a value").estimate;
 
     let is_close = (errors.mean - expected).abs() <= 0.3 * expected;
@@ -290,8 +294,6 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
     let [brief_ejection, long_ejection] = ["1s", "60s"].map(eject_for);
     let static_list = format!("{long_ejection}; discovery.delay = 'never'");
     let retries = format!("{long_ejection}; retries = {{ max = 1 }}; balancers.count = 2");
-    let retries_of_refusals =
-        format!("{brief_ejection}; retries = {{ max = 1, on = ['refused'] }}");
     let oracle = format!("{long_ejection}; view.oracle = true");
     let heartbeats = "heartbeat = { interval = '200ms', failure_timeout = '1s' }";
     let both =
@@ -299,12 +301,9 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
 
     // Server 0 fails its requests for 5 s, and a permanent fault causes no errors.
     let temporary = "for = '5s', fail_fast.servers = '0..1'";
-    let [same_is_slow, other_is_slow, other_crashes] = [
-        "slow = { servers = '0..1', factor = 2 }",
-        "slow = { servers = '1..2', factor = 2 }",
-        "crash.servers = '1..2'",
-    ]
-    .map(|permanent| format!("{temporary} }}, {{ at = '5s', {permanent}"));
+    let [same_is_slow, other_is_slow] = ["0..1", "1..2"].map(|servers| {
+        format!("{temporary} }}, {{ at = '5s', slow = {{ servers = '{servers}', factor = 2 }}")
+    });
 
     #[rustfmt::skip]
     let rows = [
@@ -326,8 +325,6 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
         (&same_is_slow, &brief_ejection, 4.0, false),
         // Retries hide the errors of the ejected server. A load balancer loses its requests for 1 s.
         ("fail_fast = {} }, { at = '5s', balancer_crash = {}", &retries, 200.0, false),
-        // The crashed server is tried again afterward, and retries hide its refusals.
-        (&other_crashes, &retries_of_refusals, 4.0, false),
         // The load balancer knows that the server is down.
         ("crash.mode = 'hang'", heartbeats, 2.0, false),
         ("crash.mode = 'hang'", &both, 2.0, false),
@@ -347,6 +344,26 @@ fn rare_errors_keep_growing_if_their_server_has_only_just_returned() {
 
     check_rare_errors(faults, &eject_for("12s"), 2.0, true);
     check_rare_errors(faults, nginx, 1.0, true);
+}
+
+/// NGINX tries the hung server about every 2.5 s, and retries hide the four of five requests that are idempotent.
+/// About half of the runs with an error therefore have no error in their last 5 s.
+#[test]
+fn rare_errors_keep_growing_although_retries_hide_the_latest_failures() {
+    let nginx = "heartbeat = 'off'; timeouts.attempt = '50ms'; policy = { nginx_random_two.fail_timeout = '2s' }; \
+        retries = { max = 1, on = ['refused', 'timed_out'], non_idempotent = ['refused'] }";
+
+    let mut runs_with_only_early_errors = 0;
+    for seed in 1..=8 {
+        let point = simulate_rare_errors("crash.mode = 'hang'", &format!("{nginx}; seed = {seed}"));
+        let errors = point.read(MetricId::Errors).expect("a value").estimate;
+        assert_eq!(errors.is_lower_bound, errors.mean > 0.0, "seed {seed}");
+
+        if errors.mean > 0.0 && point.mean(MetricId::AfterwardErrorRate) == Some(0.0) {
+            runs_with_only_early_errors += 1;
+        }
+    }
+    assert!(runs_with_only_early_errors > 0);
 }
 
 /// The fleet gets 1,000 requests per second and can serve 800, so the wait reaches the timeout of 1 s after 4 s.

@@ -3,8 +3,6 @@
 //!
 //! Cost: O(log servers). Source: `ngx_http_upstream_least_conn_module.c`.
 
-use std::ops::Range;
-
 use super::nginx::{NginxConfig, Peers, TakeTurn};
 use crate::policy::prelude::*;
 
@@ -65,7 +63,7 @@ impl Policy for LeastConnectionsInTurns {
         self.0.on_response(server, state, response);
     }
 
-    fn marked_down_ns(&self, server: ServerId) -> Option<Range<Nanos>> {
-        self.0.marked_down_ns(server)
+    fn marked_down_until_ns(&self, server: ServerId) -> Option<Nanos> {
+        self.0.marked_down_until_ns(server)
     }
 }

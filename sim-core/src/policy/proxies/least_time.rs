@@ -18,8 +18,6 @@
 //! Cost: O(log servers), or O(servers) with `inflight`. Source:
 //! `ngx_http_upstream_least_time_module.c`, open source since 2026.
 
-use std::ops::Range;
-
 use super::nginx::{NginxConfig, Peers, TakeTurn};
 use crate::policy::prelude::*;
 
@@ -198,7 +196,7 @@ impl Policy for LeastTime {
         self.peers.on_response(server, state, response);
     }
 
-    fn marked_down_ns(&self, server: ServerId) -> Option<Range<Nanos>> {
-        self.peers.marked_down_ns(server)
+    fn marked_down_until_ns(&self, server: ServerId) -> Option<Nanos> {
+        self.peers.marked_down_until_ns(server)
     }
 }

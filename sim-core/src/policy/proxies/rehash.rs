@@ -13,7 +13,6 @@
 //! and `ngx_http_upstream_ip_hash_module.c`.
 
 use std::fmt::Debug;
-use std::ops::Range;
 
 use super::nginx::{MAX_TRIES, NginxConfig, Peers};
 use crate::policy::common::fleet_table::FleetTable;
@@ -118,8 +117,8 @@ impl<T: HashTable + Debug + Send + Sync + 'static> Policy for Rehash<T> {
         self.peers.accept_sticky(candidates, server)
     }
 
-    fn marked_down_ns(&self, server: ServerId) -> Option<Range<Nanos>> {
-        self.peers.marked_down_ns(server)
+    fn marked_down_until_ns(&self, server: ServerId) -> Option<Nanos> {
+        self.peers.marked_down_until_ns(server)
     }
 
     fn on_state_change(&mut self, server: ServerId, state: &ServerState) {

@@ -7,8 +7,6 @@
 //!
 //! Cost: O(1). Source: `ngx_http_upstream_random_module.c`.
 
-use std::ops::Range;
-
 use super::nginx::{MAX_TRIES, NginxConfig, Peers};
 use crate::policy::algorithms::weighted_random::WeightedDraw;
 use crate::policy::prelude::*;
@@ -95,7 +93,7 @@ impl Policy for WeightedTwoChoices {
         self.peers.on_response(server, state, response);
     }
 
-    fn marked_down_ns(&self, server: ServerId) -> Option<Range<Nanos>> {
-        self.peers.marked_down_ns(server)
+    fn marked_down_until_ns(&self, server: ServerId) -> Option<Nanos> {
+        self.peers.marked_down_until_ns(server)
     }
 }
