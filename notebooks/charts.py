@@ -58,7 +58,7 @@ SHORT_LABEL = "runs too short"
 CENSORED_SIGN = ">"
 SIGNS = {CENSORED_SIGN: "the true value may be higher", SHORT_SIGN: SHORT_LABEL}
 # The marks of a point and their shapes.
-MARKS = {"over 1% errors": "M-1-1L1 1M1-1L-1 1", "still growing": "triangle-up", SHORT_LABEL: "circle"}
+MARKS = {"over 1% errors": "M-1-1L1 1M1-1L-1 1", "may grow": "triangle-up", SHORT_LABEL: "circle"}
 # The size of the label of a line, and its distance from the line, in pixels.
 LABEL_HEIGHT = 14
 LETTER_WIDTH = 6.5

@@ -25,7 +25,7 @@ pub fn describe(assertion: &Assertion) -> String {
         Some(NoResponse::MostFailed) => ", but most requests failed",
         Some(_) => ", which is the timeout",
         None if *is_censored && is_success_rate => " and still falling",
-        None if *is_censored => " and still growing",
+        None if *is_censored => " and may grow in a longer run",
         None => "",
     };
     let result = if *pass {

@@ -294,6 +294,8 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
     let [brief_ejection, long_ejection] = ["1s", "60s"].map(eject_for);
     let static_list = format!("{long_ejection}; discovery.delay = 'never'");
     let retries = format!("{long_ejection}; retries = {{ max = 1 }}; balancers.count = 2");
+    let retries_of_refusals =
+        format!("{brief_ejection}; retries = {{ max = 1, on = ['refused'] }}");
     let oracle = format!("{long_ejection}; view.oracle = true");
     let heartbeats = "heartbeat = { interval = '200ms', failure_timeout = '1s' }";
     let both =
@@ -301,9 +303,12 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
 
     // Server 0 fails its requests for 5 s, and a permanent fault causes no errors.
     let temporary = "for = '5s', fail_fast.servers = '0..1'";
-    let [same_is_slow, other_is_slow] = ["0..1", "1..2"].map(|servers| {
-        format!("{temporary} }}, {{ at = '5s', slow = {{ servers = '{servers}', factor = 2 }}")
-    });
+    let [same_is_slow, other_is_slow, other_crashes] = [
+        "slow = { servers = '0..1', factor = 2 }",
+        "slow = { servers = '1..2', factor = 2 }",
+        "crash.servers = '1..2'",
+    ]
+    .map(|permanent| format!("{temporary} }}, {{ at = '5s', {permanent}"));
 
     #[rustfmt::skip]
     let rows = [
@@ -316,6 +321,8 @@ fn rare_errors_are_final_only_if_their_server_never_returns() {
         ("add.speed = 0.1", &long_ejection, 2.0, true),
         ("pause = {}", &long_ejection, 2.0, true),
         ("remove = {}", &static_list, 2.0, true),
+        // A run cannot show that retries will hide all later refusals of the crashed server.
+        (&other_crashes, &retries_of_refusals, 4.0, true),
         // Each of the five failures goes unnoticed for 1 s.
         ("flap = { period = '3s', up = 0.5 }", heartbeats, 10.0, true),
         // The fault that causes the errors ends.
@@ -347,7 +354,7 @@ fn rare_errors_keep_growing_if_their_server_has_only_just_returned() {
 }
 
 /// NGINX tries the hung server about every 2.5 s, and retries hide the four of five requests that are idempotent.
-/// About half of the runs with an error therefore have no error in their last 5 s.
+/// Some runs therefore have only early errors. A run without any error cannot show that errors continue.
 #[test]
 fn rare_errors_keep_growing_although_retries_hide_the_latest_failures() {
     let nginx = "heartbeat = 'off'; timeouts.attempt = '50ms'; policy = { nginx_random_two.fail_timeout = '2s' }; \
