@@ -373,6 +373,39 @@ fn rare_errors_keep_growing_although_retries_hide_the_latest_failures() {
     assert!(runs_with_only_early_errors > 0);
 }
 
+/// A hung server gets a quarter of the requests. They time out after 1 s, so each outage lasts about 1 s. The run ends at
+/// 20 s, and no outage lies in the time afterward, which begins at 15 s.
+#[test]
+fn the_downtime_is_final_only_if_no_return_of_an_ejected_server_repeats_the_outage() {
+    let [brief_ejection, long_ejection] = ["6s", "60s"]
+        .map(|time| format!("{}; outlier_detection.max_ejected = '25%'", eject_for(time)));
+    let heartbeats = "heartbeat = { interval = '200ms', failure_timeout = '1s' }";
+
+    #[rustfmt::skip]
+    let rows = [
+        // The server returns at about 12 s, and its second ejection lasts beyond the end of the run.
+        ("crash.mode = 'hang'", brief_ejection.as_str(), 2.0, true),
+        // The run ends before the server returns.
+        ("crash.mode = 'hang'", &long_ejection, 1.0, true),
+        ("for = '5s', crash.mode = 'hang'", &long_ejection, 1.0, false),
+        ("crash.mode = 'hang'", heartbeats, 1.0, false),
+    ];
+    for (fault, detection, expected_s, is_lower_bound) in rows {
+        let changes = format!("clients.timeout = '1s'; {detection}");
+        let point = simulate_fault(&format!("at = '5s', {fault}"), &changes);
+        assert_eq!(point.mean(MetricId::AfterwardErrorRate), Some(0.0));
+
+        let downtime = point.downtime().expect("an incident");
+        let is_close = (downtime.median_s - expected_s).abs() <= 0.2 * expected_s;
+        assert!(is_close, "{fault}; {detection}: {downtime:?}");
+        assert_eq!(
+            downtime.is_censored(),
+            is_lower_bound,
+            "{fault}; {detection}"
+        );
+    }
+}
+
 /// The fleet gets 1,000 requests per second and can serve 800, so the wait reaches the timeout of 1 s after 4 s.
 #[test]
 fn a_fault_that_ends_a_violation_does_not_excuse_it() {
