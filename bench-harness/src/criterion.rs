@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use lbsim_report::format::number::pluralize;
-use lbsim_runner::error::io_error;
+use lbsim_runner::util::error::io_error;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

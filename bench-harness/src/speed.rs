@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use bench_harness::bench_workload::Workload;
 use clap::Args;
-use lbsim_runner::error::io_error;
+use lbsim_runner::util::error::io_error;
 
 use crate::Failure;
 use crate::grid::{AxisArgs, Defaults, describe};

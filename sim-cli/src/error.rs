@@ -8,7 +8,7 @@ use lbsim_report::exit_codes::{EXIT_BAD_INPUT, EXIT_INTERNAL, EXIT_TEMPORARY};
 use lbsim_report::format::errors::{Source, render_all};
 use lbsim_report::format::{style, wrap, wrap_after};
 use lbsim_report::json;
-use lbsim_runner::error::StoreError;
+use lbsim_runner::util::error::StoreError;
 use serde_json::Value;
 use sim_core::UserError;
 use sim_core::config::ConfigError;

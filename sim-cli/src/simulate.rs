@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
-use lbsim_runner::error::StoreError;
-use lbsim_runner::results_dir::{self, Access, Lock};
-use lbsim_runner::runs::Runs;
-use lbsim_runner::simulate::Task;
+use lbsim_runner::execute::Task;
+use lbsim_runner::store::saved_runs::Runs;
+use lbsim_runner::store::{self, Access, Lock};
 use lbsim_runner::sweep::plan::Plan;
+use lbsim_runner::util::error::StoreError;
 use sim_core::UserError;
 
 use crate::error::CliError;
@@ -30,7 +30,7 @@ pub fn store_error(error: StoreError) -> CliError {
 /// # Errors
 /// The directory cannot be created, or contains unrelated files or results.
 pub fn open_results(out: &Path, plan: &Plan, access: Access) -> Result<Lock, CliError> {
-    results_dir::open(out, plan, access, || announce_wait(out)).map_err(store_error)
+    store::open(out, plan, access, || announce_wait(out)).map_err(store_error)
 }
 
 /// Tells the user that this command is waiting for another command to unlock `directory`.

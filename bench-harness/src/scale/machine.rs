@@ -2,7 +2,7 @@
 
 use std::{fs, thread};
 
-use lbsim_runner::sweep::identity::{COMMIT, ENGINE};
+use lbsim_runner::plan::identity::{COMMIT, ENGINE};
 use serde::Serialize;
 
 /// The properties of the machine and the build that affect measured times.

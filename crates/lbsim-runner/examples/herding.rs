@@ -8,8 +8,8 @@ use std::error::Error;
 use std::fmt::{self, Write as _};
 use std::ops::Range;
 
-use lbsim_runner::files;
 use lbsim_runner::study::Study;
+use lbsim_runner::util::files;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::node_frame::{BelievedStatus, MessageKind};

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io;
 use std::process::ExitCode;
 
-use lbsim_runner::batch::Batch;
 use lbsim_runner::execute::Executor;
-use lbsim_runner::journal;
+use lbsim_runner::remote::Batch;
+use lbsim_runner::store::journal;
 use sim_core::config::CustomPolicy;
 
 use crate::error::CliError;

@@ -9,9 +9,9 @@ pub(crate) mod search;
 pub mod terms;
 pub(crate) mod text;
 
-use lbsim_runner::files::{self, ExampleFile, SCENARIOS, SWEEPS};
 use lbsim_runner::study::KEYS;
 use lbsim_runner::sweep;
+use lbsim_runner::util::files::{self, ExampleFile, SCENARIOS, SWEEPS};
 use serde::Serialize;
 use sim_core::config::keys::KeyDoc;
 use sim_core::config::{CustomPolicy, FaultKind, PolicyConfig};

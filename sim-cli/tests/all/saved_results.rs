@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use lbsim_runner::sweep::identity::ENGINE;
+use lbsim_runner::plan::identity::ENGINE;
 
 use crate::support::sandbox::{SWEEP, Sandbox, files};
 

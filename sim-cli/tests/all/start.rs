@@ -3,8 +3,8 @@
 use std::fs;
 
 use lbsim_runner::execute::Job;
-use lbsim_runner::files::{self, SCENARIOS};
 use lbsim_runner::study::Study;
+use lbsim_runner::util::files::{self, SCENARIOS};
 use sim_core::config::PolicyConfig;
 
 use crate::support::repository::ROOT;

@@ -1,6 +1,6 @@
 //! Tests of `lbsim sweep --via` and `lbsim work`. The worker runs in a directory without the inputs.
 
-use lbsim_runner::sweep::identity::ENGINE;
+use lbsim_runner::plan::identity::ENGINE;
 use serde_json::{Value, json};
 
 use crate::support::journal::forge;

@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::json::versioned_line;
-use lbsim_runner::digest::digest;
+use lbsim_runner::util::digest::digest;
 use rayon::prelude::*;
 use sim_core::UserError;
 

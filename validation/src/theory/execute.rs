@@ -1,6 +1,6 @@
 //! Runs a case: a pilot run to choose the length, the measurement, and repeats for missed targets.
 
-use lbsim_runner::digest::digest;
+use lbsim_runner::util::digest::digest;
 use rayon::prelude::*;
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, Simulation};

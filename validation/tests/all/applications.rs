@@ -67,7 +67,7 @@ fn replay(file: &Table, measured: &Measurement) -> Measurement {
         panic!("every fleet replays its requests");
     };
     let path = locate(&format!("applications/{}/{}", measured.fleet, trace.file));
-    let traces = lbsim_runner::load::traces();
+    let traces = lbsim_runner::study::load::traces();
     let summary = traces.summarize(&path, trace).expect("a trace");
     let requests = traces.open(&path, &summary.complete(trace));
     let options = Options {

@@ -1,6 +1,6 @@
 //! Describes whether the assertions in a scenario's `[expect]` table passed.
 
-use lbsim_runner::censor::NoResponse;
+use lbsim_runner::results::censor::NoResponse;
 use sim_core::metrics::MetricId;
 
 use crate::analysis::assertions::Assertion;

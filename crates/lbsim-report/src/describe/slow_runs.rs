@@ -1,6 +1,6 @@
 //! The warning at the start of a command that will spend a long time on heartbeats or health checks.
 
-use lbsim_runner::periodic_work::PeriodicWork;
+use lbsim_runner::plan::periodic_work::PeriodicWork;
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::config::Scenario;
 use sim_core::model::trace::TRACE_KEY;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use lbsim_fleets::VERSION;
 use lbsim_fleets::league::{League, Measure, SeedSet, Standing};
-use lbsim_runner::sweep::fleets::LeagueEntry;
+use lbsim_runner::sweep::league::LeagueEntry;
 use serde::Serialize;
 
 use super::versioned_line;

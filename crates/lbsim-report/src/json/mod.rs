@@ -14,7 +14,7 @@ pub const SCHEMA_VERSION: u32 = 1;
 
 /// Converts `document`, which must serialize as an object, to JSON and adds `schema_version`.
 pub fn versioned(document: &impl Serialize) -> Value {
-    let mut object = lbsim_runner::json::to_value(document);
+    let mut object = lbsim_runner::util::json::to_value(document);
     object["schema_version"] = SCHEMA_VERSION.into();
     object
 }

@@ -4,7 +4,7 @@
 use lbsim_fleets::league::{League, Loss, Measure, SeedSet, Standing};
 use lbsim_fleets::score::HARM_FACTOR;
 use lbsim_fleets::{HARM_BASELINE, VERSION, name_of};
-use lbsim_runner::sweep::fleets::{Candidate, LeagueEntry};
+use lbsim_runner::sweep::league::{Candidate, LeagueEntry};
 
 use crate::describe::commands::command;
 use crate::format::facts::Facts;

@@ -14,8 +14,8 @@ use sim_core::util::format::unique;
 use super::audit::SettingsAudit;
 use super::changes::{Change, POLICY, sweep_error};
 use super::file::{PointRule, SweepFile};
-use crate::error::ConfigResult;
 use crate::study::Study;
+use crate::util::error::ConfigResult;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
 const MAX_COMBINATIONS: u64 = 1_000_000;

@@ -1,7 +1,7 @@
 //! `GET /choices`: everything that the page needs at startup.
 
 use lbsim_report::format::capitalize;
-use lbsim_runner::files;
+use lbsim_runner::util::files;
 use serde::Serialize;
 use sim_core::config::{CustomPolicy, PRESETS, PolicyConfig, Preset, SYSTEMS};
 

@@ -1,7 +1,7 @@
 //! The error responses of the API.
 
 use lbsim_report::json;
-use lbsim_runner::error::StoreError;
+use lbsim_runner::util::error::StoreError;
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::UserError;

@@ -14,12 +14,12 @@ use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::format::join_with_and;
-use lbsim_runner::files;
-use lbsim_runner::journal::Retention;
+use lbsim_runner::execute::Shard;
 use lbsim_runner::results::Verb;
-use lbsim_runner::results_dir::{self, Access};
-use lbsim_runner::runs::Runs;
-use lbsim_runner::simulate::Shard;
+use lbsim_runner::store::journal::Retention;
+use lbsim_runner::store::saved_runs::Runs;
+use lbsim_runner::store::{self, Access};
+use lbsim_runner::util::files;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
@@ -56,7 +56,7 @@ impl RunArgs {
         }
 
         let mut paths = self.shared.files.iter();
-        if paths.any(|path| is_results_directory(path) && results_dir::has_manifest(path)) {
+        if paths.any(|path| is_results_directory(path) && store::has_manifest(path)) {
             return reject("this is a directory of results", "`lbsim sweep` shows them");
         }
         let planned = self.shared.load(custom)?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use lbsim_fleets::league::League;
 use lbsim_report::{json, text};
-use lbsim_runner::sweep::fleets::LeagueEntry;
+use lbsim_runner::sweep::league::LeagueEntry;
 use sim_core::UserError;
 
 use crate::commands::pipeline::SharedArgs;

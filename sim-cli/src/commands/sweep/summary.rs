@@ -4,10 +4,10 @@ use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::pluralize;
 use lbsim_report::format::style;
 use lbsim_report::json::versioned_line;
-use lbsim_runner::memory;
-use lbsim_runner::runs::{FailedRun, Runs};
-use lbsim_runner::simulate::Shard;
+use lbsim_runner::execute::Shard;
+use lbsim_runner::store::saved_runs::{FailedRun, Runs};
 use lbsim_runner::sweep::plan::Plan;
+use lbsim_runner::util::memory;
 use serde::Serialize;
 use sim_core::UserError;
 

@@ -6,11 +6,10 @@ use std::process::{Child, Command, Stdio};
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_report::format::number::pluralize;
-use lbsim_runner::batch::{self, Batch, Receiver};
-use lbsim_runner::execute::{Executor, Progress};
-use lbsim_runner::journal::Journal;
-use lbsim_runner::runs::find_missing;
-use lbsim_runner::simulate::Task;
+use lbsim_runner::execute::{Executor, Progress, Task};
+use lbsim_runner::remote::{self, Batch, Receiver};
+use lbsim_runner::store::journal::Journal;
+use lbsim_runner::store::saved_runs::find_missing;
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::UserError;
 
@@ -44,7 +43,7 @@ pub fn execute(
     }
 
     let journal = Journal::create(out, plan.retention).map_err(store_error)?;
-    let mut child = start(command, &batch::split(plan, &missing, workers))?;
+    let mut child = start(command, &remote::split(plan, &missing, workers))?;
     let output = BufReader::new(child.stdout.take().expect("a pipe"));
 
     let progress = Progress::default();

@@ -200,7 +200,7 @@ fn all_excerpts_of_a_page_are_rewritten() {
     follow(&sandbox.path("guide.md"), |_, _| None, Excerpts::Rewrite);
     assert_eq!(
         sandbox.read("guide.md"),
-        page.replace('0', lbsim_runner::sweep::identity::ENGINE)
+        page.replace('0', lbsim_runner::plan::identity::ENGINE)
     );
 }
 

@@ -1,6 +1,6 @@
 //! Edits the journal in which a sweep saves its runs.
 
-use lbsim_runner::digest::digest;
+use lbsim_runner::util::digest::digest;
 use serde_json::Value;
 
 /// Replaces the value at the JSON `pointer` in a line of a journal, and corrects the checksum.

@@ -2,9 +2,9 @@
 
 use lbsim_cli::list::terms::{TERMS, Term};
 use lbsim_cli::list::{self, Example, Key, Policy, PolicyKind};
-use lbsim_runner::tables::cost::COST_KEYS;
-use lbsim_runner::tables::events::EVENT_KEYS;
-use lbsim_runner::tables::{SERVER_NAME_KEYS, SIZE_KEYS};
+use lbsim_runner::store::tables::cost::COST_KEYS;
+use lbsim_runner::store::tables::events::EVENT_KEYS;
+use lbsim_runner::store::tables::{SERVER_NAME_KEYS, SIZE_KEYS};
 use sim_core::metrics::columns::tables::{
     BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
     POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,

@@ -1,8 +1,8 @@
 //! Checks the JSON Schema of scenario files with an independent validator.
 
 use boon::{Compiler, Schemas};
-use lbsim_runner::files::{self, SCENARIOS};
 use lbsim_runner::study::Study;
+use lbsim_runner::util::files::{self, SCENARIOS};
 use serde_json::Value;
 
 use crate::support::repository::ROOT;

@@ -15,10 +15,10 @@ use sim_core::model::incident::BaselineRole;
 use sim_core::policy::SelectionCost;
 use sim_core::util::time::{Nanos, seconds};
 
-use crate::load::Loader;
-use crate::memory::AvailableMemory;
-use crate::memory_guard::{MemoryGuard, check_size};
-use crate::periodic_work::PeriodicWork;
+use crate::execute::memory_guard::{MemoryGuard, check_size};
+use crate::plan::periodic_work::PeriodicWork;
+use crate::study::load::Loader;
+use crate::util::memory::AvailableMemory;
 
 /// The approximate maximum number of rows in `server_series.csv`, which is about 35 MB.
 const MAX_SERVER_SERIES_ROWS: u64 = 1_000_000;

@@ -16,15 +16,16 @@ use sim_core::config::CustomPolicy;
 use sim_core::metrics::metric;
 use sim_core::util::format::{group_digits, pluralize};
 
-use crate::error::{StoreError, io_error};
-use crate::files::{self, is_temporary, remove_abandoned, write_atomically};
-use crate::journal::Retention;
-use crate::load::Loader;
+use crate::plan::identity::{COMMIT, ENGINE};
 use crate::results::{Inputs, Results};
-use crate::runs::{Runs, describe_other_engines};
-use crate::sweep::identity::{COMMIT, ENGINE};
+use crate::store::journal::Retention;
+use crate::store::saved_runs::{Runs, describe_other_engines};
+use crate::store::{journal, tables};
+use crate::study::load::Loader;
 use crate::sweep::plan::{Plan, PlanErrors};
-use crate::{journal, json, tables};
+use crate::util::error::{StoreError, io_error};
+use crate::util::files::{self, is_temporary, remove_abandoned, write_atomically};
+use crate::util::json;
 
 /// The file that records which inputs and which build produced the results.
 const MANIFEST: &str = "manifest.json";

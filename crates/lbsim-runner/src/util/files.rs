@@ -16,7 +16,7 @@ use sim_core::UserError;
 use sim_core::settings::{SourceLayer, parse_file};
 use tempfile::NamedTempFile;
 
-use crate::error::{StoreError, io_error};
+use crate::util::error::{StoreError, io_error};
 
 /// The embedded files: the path below `data/`, and the content. `build.rs` generates the list.
 const EMBEDDED_FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/data.rs"));

@@ -15,12 +15,12 @@ use sim_core::settings::{join, nearest};
 use sim_core::util::time::Nanos;
 use sim_core::{RunError, UserError};
 
-use crate::digest::{file_digest, value_digest};
-use crate::error::ConfigResult;
-use crate::files::{self, read_error_message};
-use crate::memory::AvailableMemory;
 use crate::results::Inputs;
 use crate::study::{Document, Study};
+use crate::util::digest::{file_digest, value_digest};
+use crate::util::error::ConfigResult;
+use crate::util::files::{self, read_error_message};
+use crate::util::memory::AvailableMemory;
 
 /// The arguments of `--set`, as pairs of a dotted key and its value: `("balancers.count", "16")`.
 pub type Overrides = [(String, String)];
@@ -344,9 +344,8 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
-    use crate::execute::Executor;
-    use crate::runs::Runs;
-    use crate::simulate::Task;
+    use crate::execute::{Executor, Task};
+    use crate::store::saved_runs::Runs;
     use crate::sweep::plan::Plan;
 
     const SCENARIO: &str = "replications = 1\nworkload.arrivals.trace.file = 'a.csv'\n\

@@ -1,7 +1,7 @@
 //! Splits the missing runs of a plan into batches, which other machines can execute.
 //!
 //! A batch contains all inputs except traces, so a worker needs neither the scenario file nor the
-//! results directory. Its result is a [journal](crate::journal). Another program, such as SSH or
+//! results directory. Its result is a [journal](crate::store::journal). Another program, such as SSH or
 //! Dask, carries both, chooses the worker and retries.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,16 +14,15 @@ use serde_json::Value;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, CustomPolicy};
 
-use crate::digest::file_digest;
-use crate::error::{StoreError, io_error};
-use crate::execute::{Executor, Progress};
-use crate::journal::{Journal, parse_line};
-use crate::load::Loader;
+use crate::execute::{Executor, Progress, Task};
+use crate::plan::identity::ENGINE;
 use crate::results::Inputs;
-use crate::runs::{RunId, Runs, StoredRun};
-use crate::simulate::Task;
-use crate::sweep::identity::ENGINE;
+use crate::store::journal::{Journal, parse_line};
+use crate::store::saved_runs::{RunId, Runs, StoredRun};
+use crate::study::load::Loader;
 use crate::sweep::plan::{Part, Plan};
+use crate::util::digest::file_digest;
+use crate::util::error::{StoreError, io_error};
 
 /// The least estimated work of a batch, unless workers would stay idle. On Dask, a batch has an
 /// overhead of about 0.26 s.

@@ -13,7 +13,7 @@ use sim_core::config::Scenario;
 use sim_core::engine::simulation::{QueueLengths, RunError, Simulation};
 use sim_core::metrics::memory::{check_fits, format_bytes};
 
-use crate::memory::AvailableMemory;
+use crate::util::memory::AvailableMemory;
 
 /// The lowest and the highest number of simulated requests between two memory checks.
 ///

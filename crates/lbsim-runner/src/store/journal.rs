@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use sim_core::UserError;
 
-use crate::digest::digest;
-use crate::error::{StoreError, io_error};
-use crate::files::{self, temp_file_builder};
+use crate::util::digest::digest;
+use crate::util::error::{StoreError, io_error};
+use crate::util::files::{self, temp_file_builder};
 
 /// The subdirectory of a results directory that holds the journal files, one per process.
 pub const JOURNAL_DIR: &str = "journal";

@@ -14,13 +14,13 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::model::incident::{IncidentResult, Timeline};
 use sim_core::util::format::pluralize;
 
-use crate::error::StoreError;
-use crate::journal::{Retention, list, read, read_first_value};
+use crate::plan::identity::ENGINE;
 use crate::results::{Cost, Point, Results, Run};
+use crate::store::journal::{Retention, list, read, read_first_value};
 use crate::sweep::changes::POLICY;
 use crate::sweep::grid::PlannedPoint;
-use crate::sweep::identity::ENGINE;
 use crate::sweep::plan::{DETAILS_SEPARATOR, Plan};
+use crate::util::error::StoreError;
 
 /// Identifies a run within its plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

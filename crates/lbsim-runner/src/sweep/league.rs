@@ -14,7 +14,7 @@ use sim_core::settings::{Value, path_covers};
 use super::changes::{POLICY, VARIANT};
 use super::file::{Axis, SweepFile};
 use super::values::flatten_settings;
-use crate::error::ConfigResult;
+use crate::util::error::ConfigResult;
 
 /// The value of `base` in a sweep file that selects the generated fleets instead of a scenario
 /// file.

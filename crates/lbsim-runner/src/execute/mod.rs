@@ -2,6 +2,9 @@
 
 #![expect(clippy::disallowed_types, reason = "cost.csv says how long runs took")]
 
+pub(crate) mod executor;
+pub mod memory_guard;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
@@ -16,13 +19,13 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::{RunResult, SeriesBin};
 use sim_core::model::incident::Timeline;
 
-use crate::error::StoreError;
-use crate::execute::{Executor, Job};
-use crate::journal::Journal;
-use crate::load::Loader;
+pub use self::executor::{Executor, FrameSink, Job, Progress, with_thread_pool};
 use crate::results::{Cost, Inputs, Results, Run};
-use crate::runs::{RunId, Runs, StoredRun};
+use crate::store::journal::Journal;
+use crate::store::saved_runs::{RunId, Runs, StoredRun};
+use crate::study::load::Loader;
 use crate::sweep::plan::{Plan, RunSpec};
+use crate::util::error::StoreError;
 
 /// A run keeps no timeline if `engine.sample_interval` gives it more bins than this.
 const MAX_TIMELINE_BINS: usize = 1_000;

@@ -4,6 +4,9 @@
 //! Only the metrics and histograms of the individual runs are stored. Estimates and verdicts are
 //! computed from them on demand.
 
+pub mod censor;
+pub mod slo;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -26,10 +29,10 @@ use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::statistics::{CONFIDENCE, Interval, PairedDifference, mean_interval};
 use sim_core::util::time::Nanos;
 
-use crate::censor::{Censor, Reading};
+use crate::results::censor::{Censor, Reading};
 use crate::sweep::audit::SettingsAudit;
 use crate::sweep::changes::Changes;
-use crate::sweep::fleets::{FLEET, LeagueEntry};
+use crate::sweep::league::{FLEET, LeagueEntry};
 
 /// Below this utilization, latencies that swing after an incident are due to the recovery or to late
 /// timeouts, and not to queues that need a longer run. At 0.8, 14 of 262 ordinary verdicts became
@@ -209,7 +212,7 @@ impl Point {
     }
 
     /// Estimates a metric and its 95% confidence interval, and says whether the value is
-    /// [censored](crate::censor). Returns `None` if no run has a value.
+    /// [censored](crate::results::censor). Returns `None` if no run has a value.
     ///
     /// A percentile or a maximum is computed over all runs together. The downtime is the median of
     /// the runs, and any other metric is their mean. If the queues keep growing, latencies and
@@ -223,7 +226,7 @@ impl Point {
 
     /// Returns the value of a metric, or `None` if no run has a value.
     ///
-    /// Also returns `None` if the value is [censored](crate::censor): the true value may be worse,
+    /// Also returns `None` if the value is [censored](crate::results::censor): the true value may be worse,
     /// as when the queues are still growing at the end of a run. [`Self::read`] returns such values
     /// too.
     pub fn mean<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<f64> {
@@ -231,7 +234,7 @@ impl Point {
         (!reading.is_censored()).then_some(reading.estimate.mean)
     }
 
-    /// Returns the value of a metric, even if it is [censored](crate::censor), which means that the
+    /// Returns the value of a metric, even if it is [censored](crate::results::censor), which means that the
     /// true value may be worse. Returns 0 if no run has a value.
     pub fn observed<'a>(&self, metric: impl Into<MetricRef<'a>>) -> f64 {
         self.read(metric)

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::files;
+use crate::util::files;
 
 /// Returns the first 128 bits of the SHA-256 digest of `bytes`, as 32 hexadecimal digits.
 pub fn digest(bytes: &[u8]) -> String {

@@ -34,8 +34,8 @@ use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 pub use self::axes::Axes;
 use self::names::column_name;
-use crate::censor::{Censor, can_be_censored};
 use crate::results::Results;
+use crate::results::censor::{Censor, can_be_censored};
 
 /// The latency quantiles that `quantiles.csv` lists for each point. They get denser toward the
 /// tail, to suit a logarithmic axis.
@@ -274,7 +274,7 @@ impl<'w> Table<'w> {
 /// Returns the column names of a table: first `keys`, and then one column for each metric and
 /// suffix.
 ///
-/// A metric whose true value may be worse than the simulated one (see [censored](crate::censor))
+/// A metric whose true value may be worse than the simulated one (see [censored](crate::results::censor))
 /// gets one more column, with [`CENSORED_SUFFIX`].
 pub fn column_names(
     keys: &[KeyColumn],

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use sim_core::config::{Arrivals, PolicyConfig, Scenario};
 use sim_core::metrics::columns::METRICS;
 
-use crate::digest::{file_digest, value_digest};
+use crate::util::digest::{file_digest, value_digest};
 
 /// The version of the format in which the journal stores a run. The version is part of every ID, so
 /// runs in an older format are not reused.
