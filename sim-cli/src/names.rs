@@ -4,7 +4,7 @@
 use lbsim_report::format::metrics;
 use lbsim_runner::store::tables::{SIZE_KEYS, column_names};
 use lbsim_runner::study::Study;
-use lbsim_runner::sweep::{file, league};
+use lbsim_runner::sweep::{self, league};
 use sim_core::engine::prelude::CustomExtension;
 use sim_core::metrics::METRICS;
 use sim_core::metrics::columns::tables::{
@@ -44,7 +44,7 @@ fn list_built_in_names() -> Vec<String> {
     let metrics = Vec::from_iter(METRICS);
     let mut names = column_names(&columns.concat(), &metrics, &POINT_SUFFIXES);
     names.extend(column_names(&[], &metrics, &PAIRED_SUFFIXES));
-    let sweep_keys = file::key_reference().into_iter().map(|key| key.path);
+    let sweep_keys = sweep::key_reference().into_iter().map(|key| key.path);
     let keys = sweep_keys.chain([league::FLEET]).chain(keys_of::<Study>());
     names.extend(keys.map(str::to_owned));
     names

@@ -21,7 +21,7 @@ use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::store::journal::{self, JOURNAL_DIR, Journal};
 use lbsim_runner::util::digest::{digest, file_digest};
-use lbsim_runner::util::files::{check_replaceable, write_atomically};
+use lbsim_runner::util::disk::{check_replaceable, write_atomically};
 use sim_core::engine::simulation::Simulation;
 use sim_core::metrics::memory;
 use sim_core::util::format::{pluralize, unique};

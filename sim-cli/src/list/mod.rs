@@ -181,7 +181,7 @@ pub fn scenario_keys(custom: &[CustomPolicy]) -> Vec<Key> {
 
 /// Lists the keys of a sweep file.
 pub fn sweep_keys() -> Vec<Key> {
-    sweep::file::key_reference().iter().map(Key::from).collect()
+    sweep::key_reference().iter().map(Key::from).collect()
 }
 
 /// A kind of fault that a `[[faults]]` table can inject.

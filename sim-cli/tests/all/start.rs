@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use lbsim_runner::execute::Job;
+use lbsim_runner::plan::Job;
 use lbsim_runner::study::Study;
 use lbsim_runner::util::files::{self, SCENARIOS};
 use sim_core::config::PolicyConfig;

@@ -6,8 +6,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::rule::Agreement;
+use lbsim_runner::util::disk::write_atomically;
 use lbsim_runner::util::error::StoreError;
-use lbsim_runner::util::files::write_atomically;
 
 /// The result for one target: a row of `validation.csv`. Values are in the units of its table.
 #[derive(Clone, Debug, Serialize, Deserialize)]

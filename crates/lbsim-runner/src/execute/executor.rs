@@ -1,4 +1,4 @@
-//! Schedules runs on threads within a memory budget, and estimates their cost.
+//! Schedules runs on threads within a memory budget.
 
 use std::cmp::Reverse;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -6,50 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use sim_core::config::{PolicyConfig, Scenario};
-use sim_core::engine::simulation::{Options, RunError, Simulation};
-use sim_core::metrics::memory;
-use sim_core::metrics::run_result::{Frame, RunResult};
-use sim_core::metrics::stability::baseline_queues_keep_growing;
-use sim_core::model::incident::BaselineRole;
-use sim_core::policy::SelectionCost;
-use sim_core::util::time::{Nanos, seconds};
-
-use crate::execute::memory_guard::{MemoryGuard, check_size};
-use crate::plan::periodic_work::PeriodicWork;
-use crate::study::load::Loader;
+use crate::plan::Job;
 use crate::util::memory::AvailableMemory;
-
-/// The approximate maximum number of rows in `server_series.csv`, which is about 35 MB.
-const MAX_SERVER_SERIES_ROWS: u64 = 1_000_000;
 
 /// The maximum number of threads of an executor. More threads would not speed up any run.
 const MAX_THREADS: usize = 1024;
-
-// `Job::estimate` adds up the following costs. Each cost is wall-clock time on one thread.
-
-/// The base cost of simulating a request, measured with 1,000 servers.
-const REQUEST_NS: f64 = 200.0;
-/// The extra cost per request if load balancers must keep state for each request, as they do for
-/// timeouts or retries.
-const STORED_NS: f64 = 400.0;
-/// The extra cost per request if servers must simulate each completion as a separate event, for
-/// example because a fault slows them down.
-const EVENT_NS: f64 = 600.0;
-/// The cost of examining one server, for a policy that scans all servers for every request.
-const SERVER_SCAN_NS: f64 = 15.0;
-/// Like `SERVER_SCAN_NS`, but for a policy that evaluates a formula for each server.
-const FORMULA_SCAN_NS: f64 = 120.0;
-/// The cost of telling one load balancer the true state of one server. With `view.oracle`, this
-/// happens for every load balancer and server once per `engine.quantum`.
-const ORACLE_UPDATE_NS: f64 = 25.0;
-/// The fixed cost of one tick of the simulated clock, measured with four load balancers. Ticks in
-/// which nothing happens are not counted.
-const TICK_NS: f64 = 3_000.0;
-/// The number of ticks in which a request causes work: arrival, dispatch, service and response.
-const TICKS_PER_REQUEST: f64 = 4.0;
-/// The number of requests that is assumed for a trace whose rate is unknown.
-const ASSUMED_TRACE_REQUESTS: f64 = 1e6;
 
 /// Runs jobs in parallel, with limits on threads and memory.
 pub struct Executor {
@@ -62,15 +23,6 @@ pub struct Executor {
     pub stop: Arc<AtomicBool>,
     /// The counters for a progress display.
     pub progress: Progress,
-}
-
-/// Receives the frames of an animation while the run is being simulated. A frame is a snapshot of
-/// the servers and load balancers.
-pub struct FrameSink<'a> {
-    /// The simulated time per frame. It must be a multiple of the scenario's `engine.quantum`.
-    pub interval_ns: Nanos,
-    /// The callback that receives each batch of new frames. If it returns false, the run stops.
-    pub on_frames: &'a mut (dyn FnMut(Vec<Frame>) -> bool + Send),
 }
 
 /// Counters for a progress display. No result depends on them.
@@ -91,28 +43,6 @@ pub struct Progress {
     pub done_ns: AtomicU64,
 }
 
-/// A run to execute, with estimates of its time and memory.
-#[derive(Clone, Copy, Debug)]
-pub struct Job {
-    /// The index in `Plan::specs` of the scenario to simulate.
-    pub spec: u32,
-    /// The number of the replication, from 0.
-    pub replication: u32,
-    /// The estimated wall-clock time of the job on one thread, including the extra simulation if
-    /// `has_baseline` is set. Longer jobs start first.
-    pub cost_ns: u64,
-    /// Whether the job first simulates a baseline: the same requests without the faults. See
-    /// [`Scenario::needs_baseline`].
-    pub has_baseline: bool,
-    /// The estimated peak memory of the run.
-    pub bytes: u64,
-    /// The part of `bytes` that the result still occupies after the run.
-    pub retained_bytes: u64,
-    /// The interval at which the run records the load of each server for `server_series.csv`, or
-    /// `None` if the run does not record it.
-    pub server_series_ns: Option<Nanos>,
-}
-
 impl Progress {
     /// Adds `jobs` to the total work.
     fn add_scheduled(&self, jobs: &[Job]) {
@@ -124,88 +54,6 @@ impl Progress {
     /// Returns the fraction of the estimated work that is done.
     pub fn fraction_done(&self) -> f64 {
         self.done_ns.load(Relaxed) as f64 / self.cost_ns.load(Relaxed).max(1) as f64
-    }
-}
-
-/// Estimates the simulated seconds and the number of requests of one run.
-pub(crate) fn estimate_size(scenario: &Scenario) -> (f64, f64) {
-    let rate = Some(scenario.arrivals_per_s()).filter(|rate| !rate.is_nan());
-    let length_s = scenario.run_length_s(rate.unwrap_or(0.0), 1.0);
-    (
-        length_s,
-        rate.map_or(ASSUMED_TRACE_REQUESTS, |rate| rate * length_s),
-    )
-}
-
-impl Job {
-    /// Returns a job with the estimated time and memory of one run of `scenario`. The fields `spec`
-    /// and `replication` are 0, for the caller to fill in.
-    pub fn estimate(scenario: &Scenario) -> Self {
-        let mut job = Self {
-            spec: 0,
-            replication: 0,
-            cost_ns: Self::estimate_simulation_ns(scenario) as u64,
-            has_baseline: scenario.needs_baseline(),
-            bytes: memory::estimate(scenario).total_bytes,
-            retained_bytes: 0,
-            server_series_ns: None,
-        };
-        job.cost_ns = job.cost_ns.saturating_mul(job.simulation_count());
-        job
-    }
-
-    /// Estimates the CPU time of one simulation of `scenario`.
-    fn estimate_simulation_ns(scenario: &Scenario) -> f64 {
-        let Scenario { engine, nodes, .. } = scenario;
-        let (run_length_s, requests) = estimate_size(scenario);
-        let servers = f64::from(scenario.server_count());
-        // With little traffic, most ticks have nothing to do.
-        let busy_ticks = (run_length_s / seconds(engine.tick_ns)).min(requests * TICKS_PER_REQUEST);
-
-        // An oracle updates each load balancer's view of each server in every quantum.
-        let oracle_steps = if scenario.reports.oracle {
-            run_length_s / seconds(engine.quantum_ns)
-        } else {
-            0.0
-        };
-        let oracle_updates = servers * f64::from(nodes.count) * oracle_steps;
-
-        requests * Self::estimate_request_ns(scenario)
-            + PeriodicWork::estimate(scenario).cost_ns
-            + busy_ticks * TICK_NS
-            + oracle_updates * ORACLE_UPDATE_NS
-    }
-
-    /// Estimates the CPU time per request, including a scan of all servers if the policy makes one.
-    fn estimate_request_ns(scenario: &Scenario) -> f64 {
-        let policy = &scenario.policy;
-        let servers = f64::from(scenario.server_count());
-        let scan_ns = match policy.underlying() {
-            _ if policy.selection_cost() != SelectionCost::Linear => 0.0,
-            PolicyConfig::Expression(_) => FORMULA_SCAN_NS,
-            _ => SERVER_SCAN_NS,
-        };
-
-        REQUEST_NS
-            + STORED_NS * f64::from(scenario.stores_requests())
-            + EVENT_NS * f64::from(scenario.needs_event_model())
-            + scan_ns * servers
-    }
-
-    /// Returns how many simulations the job needs: two if it has a baseline, and otherwise one.
-    pub const fn simulation_count(&self) -> u64 {
-        if self.has_baseline { 2 } else { 1 }
-    }
-
-    /// Returns a copy of the job that skips the baseline, the extra simulation without faults. Only
-    /// the downtime and the SLO verdict need the baseline. The default limit on the p99 then does not apply.
-    #[must_use]
-    pub const fn without_baseline(self) -> Self {
-        Self {
-            cost_ns: self.cost_ns / self.simulation_count(),
-            has_baseline: false,
-            ..self
-        }
     }
 }
 
@@ -306,106 +154,6 @@ impl Executor {
             usize::try_from(self.memory_bytes / smallest_bytes).unwrap_or(usize::MAX);
         self.threads.min(jobs.len()).min(jobs_in_memory).max(1)
     }
-
-    /// Simulates one run and updates the progress. If the job needs a baseline (the same requests
-    /// without the faults), simulates that first. Returns `None` if the run was stopped.
-    ///
-    /// # Errors
-    /// Fails if the trace cannot be read, an extension returns an error, or the run needs too much memory.
-    pub fn simulate(
-        &self,
-        job: &Job,
-        scenario: &Scenario,
-        threads: usize,
-        loader: &Loader,
-        frames: Option<FrameSink<'_>>,
-    ) -> Result<Option<RunResult>, RunError> {
-        // A failed allocation would abort the process, with all its other runs.
-        check_size(scenario)?;
-
-        let single_run = job.without_baseline();
-
-        let role = if job.has_baseline {
-            let options = prepare_options(scenario, threads, loader, BaselineRole::Measure)?;
-            let Some(run) = self.simulate_once(&single_run, scenario, options, None)? else {
-                return Ok(None);
-            };
-            // The report asks for this only if the faults at 0 s may have overloaded the baseline.
-            let has_growing_queues =
-                scenario.baseline_keeps_setup() && baseline_queues_keep_growing(scenario, &run);
-            let mut baseline = run.baseline.expect("the scenario has an incident");
-            baseline.totals.has_growing_queues = has_growing_queues;
-            BaselineRole::CompareWith(baseline.into())
-        } else {
-            BaselineRole::None
-        };
-
-        let frame_ns = match &frames {
-            Some(sink) => Some(sink.interval_ns),
-            None => job.server_series_ns,
-        };
-        let options = Options {
-            frame_ns,
-            cluster_frames: frames.is_some(),
-            ..prepare_options(scenario, threads, loader, role)?
-        };
-        self.simulate_once(&single_run, scenario, options, frames)
-    }
-
-    /// Runs one simulation and updates the progress. Returns `None` if the simulation was stopped.
-    fn simulate_once(
-        &self,
-        job: &Job,
-        scenario: &Scenario,
-        options: Options,
-        mut frames: Option<FrameSink<'_>>,
-    ) -> Result<Option<RunResult>, RunError> {
-        let mut simulation = Simulation::new(scenario, job.replication, options)?;
-
-        let mut reported_ns = 0;
-        let mut report_progress = |fraction: f64| {
-            let done_ns = (job.cost_ns as f64 * fraction.min(1.0)) as u64;
-            self.progress
-                .done_ns
-                .fetch_add(done_ns.saturating_sub(reported_ns), Relaxed);
-            reported_ns = reported_ns.max(done_ns);
-        };
-
-        let mut memory = MemoryGuard::default();
-        let mut is_running = true;
-        while is_running {
-            is_running = simulation.advance()?;
-            let wants_more = match &mut frames {
-                Some(sink) => (sink.on_frames)(simulation.take_frames()),
-                None => true,
-            };
-            if !wants_more || self.stop.load(Relaxed) {
-                return Ok(None);
-            }
-
-            let running_jobs = self.progress.running.load(Relaxed);
-            memory.check(&mut simulation, scenario, running_jobs)?;
-            report_progress(simulation.now_ns() as f64 / scenario.duration_ns.max(1) as f64);
-        }
-
-        report_progress(1.0);
-        Ok(Some(simulation.finish()))
-    }
-}
-
-/// Returns the options for one simulation of `scenario`, and opens its trace if it has one.
-fn prepare_options(
-    scenario: &Scenario,
-    threads: usize,
-    loader: &Loader,
-    baseline: BaselineRole,
-) -> Result<Options, RunError> {
-    Ok(Options {
-        threads,
-        trace: loader.open_trace(scenario).map_err(RunError::Trace)?,
-        baseline,
-        ..Options::default()
-    })
 }
 
 /// Decides which job starts next, within the limits on workers and memory.
@@ -456,19 +204,6 @@ impl JobQueue {
     }
 }
 
-/// Returns the time between two samples in `server_series.csv`, for a file that holds `runs` runs.
-///
-/// The time is the smallest multiple of the scenario's sample interval that limits the file to
-/// about a million rows.
-pub fn series_interval_ns(scenario: &Scenario, runs: u64) -> Nanos {
-    let engine = &scenario.engine;
-    let rows_per_sample = u64::from(scenario.server_count()).saturating_mul(runs);
-    let rows = rows_per_sample.saturating_mul(scenario.duration_ns / engine.sample_interval_ns);
-    engine
-        .sample_interval_ns
-        .saturating_mul(rows.div_ceil(MAX_SERVER_SERIES_ROWS).max(1))
-}
-
 /// Runs `work` in a new rayon pool of `threads` threads, which the engine then uses. If `threads`
 /// is 1 or the pool cannot be created, `work` runs on the calling thread.
 pub fn with_thread_pool<T: Send>(threads: usize, work: impl FnOnce() -> T + Send) -> T {
@@ -503,55 +238,6 @@ mod tests {
         Executor {
             memory_bytes: 100,
             ..Executor::new(Some(threads))
-        }
-    }
-
-    /// Each case estimates how much slower one scenario is than a similar one. The estimate must be
-    /// within a factor of 4 of the measured slowdown.
-    #[test]
-    fn estimates_match_measured_slowdowns() {
-        let cost_ns = |changes: &[(&str, &str)]| {
-            let text = "name = 'x'
-                duration = '1s'
-                policy = 'two_choices'
-                balancers.count = 10
-                servers = [{ count = 1000, concurrency = 4, service_time.constant.mean = '10ms' }]
-                workload.arrivals.poisson.rate = '50%'";
-            let changes = changes
-                .iter()
-                .map(|(key, value)| (key.to_string(), value.to_string()));
-            let scenario = Scenario::parse(text, &changes.collect::<Vec<_>>(), &|_| unreachable!());
-            Job::estimate(&scenario.expect("valid")).cost_ns as f64
-        };
-
-        let overload = [
-            ("workload.arrivals.poisson.rate", "300%"),
-            ("servers.0.backlog", "off"),
-        ];
-        // Each case has the slow settings, the fast settings and the measured ratio of their times.
-        for (changes, baseline, measured_ratio) in [
-            (
-                &[("policy", "{ least_time = { inflight = true } }")][..],
-                &[][..],
-                17.0,
-            ),
-            (
-                &[("policy", "{ c3 = { replicas = 'all' } }")],
-                &[("policy", "c3")],
-                16.0,
-            ),
-            (&[("view.oracle", "true")], &[], 8.0),
-            (
-                &overload,
-                &[overload[0], overload[1], ("cooldown", "0s")],
-                2.0,
-            ),
-        ] {
-            let estimate = cost_ns(changes) / cost_ns(baseline);
-            assert!(
-                (0.25..4.0).contains(&(estimate / measured_ratio)),
-                "{changes:?}: {estimate}"
-            );
         }
     }
 

@@ -2,8 +2,10 @@
 
 #![expect(clippy::disallowed_types, reason = "cost.csv says how long runs took")]
 
-pub(crate) mod executor;
+mod executor;
 pub mod memory_guard;
+mod run;
+mod simulation;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -19,11 +21,15 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::{RunResult, SeriesBin};
 use sim_core::model::incident::Timeline;
 
-pub use self::executor::{Executor, FrameSink, Job, Progress, with_thread_pool};
-use crate::results::{Cost, Inputs, Results, Run};
+pub use self::executor::{Executor, Progress, with_thread_pool};
+pub use self::run::{Cost, Run};
+pub use self::simulation::FrameSink;
+use crate::plan::Job;
+use crate::results::Results;
 use crate::store::journal::Journal;
 use crate::store::saved_runs::{RunId, Runs, StoredRun};
 use crate::study::load::Loader;
+use crate::sweep::Inputs;
 use crate::sweep::plan::{Plan, RunSpec};
 use crate::util::error::StoreError;
 

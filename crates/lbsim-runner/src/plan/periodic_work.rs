@@ -4,7 +4,7 @@
 use sim_core::config::{FaultKind, NextCheck, Scenario, SubsetConfig};
 use sim_core::util::time::seconds;
 
-use crate::execute::executor::estimate_size;
+use super::run_size::estimate_size;
 
 // The times below are wall-clock times on one thread, measured with 40 servers and four load
 // balancers.

@@ -16,10 +16,10 @@ use sim_core::config::{Arrivals, CustomPolicy};
 
 use crate::execute::{Executor, Progress, Task};
 use crate::plan::identity::ENGINE;
-use crate::results::Inputs;
 use crate::store::journal::{Journal, parse_line};
 use crate::store::saved_runs::{RunId, Runs, StoredRun};
 use crate::study::load::Loader;
+use crate::sweep::Inputs;
 use crate::sweep::plan::{Part, Plan};
 use crate::util::digest::file_digest;
 use crate::util::error::{StoreError, io_error};

@@ -426,7 +426,7 @@ mod tests {
     use sim_core::model::incident::{IncidentResult, Requests, SloLimit};
 
     use super::*;
-    use crate::results::{Cost, Run};
+    use crate::execute::{Cost, Run};
     use crate::study::tests::parse_with;
 
     /// Returns whether the metric `name` is censored in `run`, of a scenario with the class `export`.

@@ -1,4 +1,4 @@
-//! Reads and writes a results directory: a manifest, journals for resuming, and the final tables.
+//! Opens and writes a results directory: a manifest, journals for resuming, and the final tables.
 //!
 //! Apart from `cost.csv` and the journals, the files are byte-identical regardless of which
 //! processes executed the runs, and in which order. Every file is written atomically.
@@ -9,95 +9,24 @@
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 use sim_core::UserError;
-use sim_core::config::CustomPolicy;
-use sim_core::metrics::metric;
-use sim_core::util::format::{group_digits, pluralize};
 
+use super::journal::{self, Retention};
+use super::manifest::{
+    InitialManifest, MANIFEST, Manifest, TOOL, has_inputs, manifest_files, manifest_inputs,
+    read_manifest, write_manifest,
+};
+use super::saved_runs::Runs;
+use super::tables;
 use crate::plan::identity::{COMMIT, ENGINE};
-use crate::results::{Inputs, Results};
-use crate::store::journal::Retention;
-use crate::store::saved_runs::{Runs, describe_other_engines};
-use crate::store::{journal, tables};
-use crate::study::load::Loader;
-use crate::sweep::plan::{Plan, PlanErrors};
+use crate::results::Results;
+use crate::sweep::Inputs;
+use crate::sweep::plan::Plan;
+use crate::util::disk::{self, is_temporary, remove_abandoned, write_atomically};
 use crate::util::error::{StoreError, io_error};
-use crate::util::files::{self, is_temporary, remove_abandoned, write_atomically};
-use crate::util::json;
-
-/// The file that records which inputs and which build produced the results.
-const MANIFEST: &str = "manifest.json";
-/// The value of `tool` in a manifest.
-const TOOL: &str = "lbsim";
-
-/// The content of `manifest.json` until all runs have finished.
-#[derive(Serialize)]
-struct InitialManifest<'a> {
-    tool: &'static str,
-    engine: &'static str,
-    inputs: &'a Inputs,
-    /// Whether the command that wrote the manifest ran only a shard.
-    is_shard: bool,
-    /// The files of earlier results, which are replaced or removed once all runs have finished.
-    files: Vec<&'a str>,
-}
-
-/// The content of `manifest.json` once all runs have finished. `docs/reference/metrics.md`
-/// describes the fields.
-#[derive(Serialize)]
-struct Manifest<'a, E> {
-    tool: &'static str,
-    version: &'static str,
-    engine: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    commit: Option<&'static str>,
-    name: &'a str,
-    policies: Vec<&'a str>,
-    axes: &'a [String],
-    metrics: Vec<&'a str>,
-    seed: Option<u64>,
-    points: usize,
-    replications: Option<usize>,
-    runs: usize,
-    failed: usize,
-    inputs: &'a Inputs,
-    files: &'a [String],
-    #[serde(flatten)]
-    extra: E,
-}
-
-/// The field of the manifest that holds an [`OriginalReport`], or `null` once that report is replaced.
-pub const ORIGINAL_REPORT: &str = "original_report";
-
-/// Describes the HTML report that the simulating command wrote.
-///
-/// That report can show more than the directory saves: the experiments of `--why`,
-/// and the animation of a trace. It therefore cannot always be written again.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct OriginalReport {
-    /// Whether the report shows the experiments of `--why`.
-    pub has_experiments: bool,
-}
-
-/// Returns what the manifest of `directory` says about the original report. Returns `None` if there
-/// was no such report, or after [`forget_original_report`].
-pub fn find_original_report(directory: &Path) -> Option<OriginalReport> {
-    OriginalReport::deserialize(&read_manifest(directory)[ORIGINAL_REPORT]).ok()
-}
-
-/// Records in the manifest of `directory` that the original report has been replaced.
-///
-/// # Errors
-/// Fails if the manifest cannot be written.
-pub fn forget_original_report(directory: &Path) -> Result<(), StoreError> {
-    let mut manifest = read_manifest(directory);
-    match manifest.get_mut(ORIGINAL_REPORT).map(Value::take) {
-        None | Some(Value::Null) => Ok(()),
-        Some(_) => write_manifest(directory, &manifest),
-    }
-}
+use crate::util::files;
 
 /// How a command uses a results directory.
 #[derive(Clone, Copy, Debug, Default)]
@@ -179,7 +108,7 @@ pub fn open(
     fs::create_dir_all(directory).map_err(io_error("create", directory))?;
     let lock = Lock::acquire(directory, access.is_shard, on_wait);
 
-    let entries = files::list(directory)?;
+    let entries = disk::list(directory)?;
     let journals = journal::list(directory)?;
     // Read the manifest only after listing the files. Another shard may be filling the directory
     // right now, and it writes the manifest first. In this order, we never see that shard's files
@@ -243,152 +172,11 @@ fn find_conflict(saved: &Inputs, new: &Inputs, access: Access) -> Option<&'stati
     }
 }
 
-/// Returns whether `manifest` records `inputs`. Ignores the path of the input file, which can differ
-/// between the machines that run the shards.
-fn has_inputs(manifest: &Value, inputs: &Inputs) -> bool {
-    let Some(mut saved) = manifest_inputs(manifest) else {
-        return false;
-    };
-    saved.source.clone_from(&inputs.source);
-    saved == *inputs
-}
-
 /// Returns whether two commands have the same options and the same file. The file counts as the
 /// same if either its path or its text is unchanged.
 fn is_same_sweep(a: &Inputs, b: &Inputs) -> bool {
     let is_same_text = a.sweep == b.sweep && a.scenario == b.scenario;
     a.changes == b.changes && (a.source == b.source || is_same_text)
-}
-
-/// Reads the manifest of a directory. Returns JSON `null` if the manifest is missing or damaged.
-fn read_manifest(directory: &Path) -> Value {
-    let text = fs::read_to_string(directory.join(MANIFEST)).unwrap_or_default();
-    serde_json::from_str(&text).unwrap_or_default()
-}
-
-fn manifest_inputs(manifest: &Value) -> Option<Inputs> {
-    Inputs::deserialize(&manifest["inputs"]).ok()
-}
-
-/// Returns the file names that a manifest lists. Skips any name with a path, because a path could
-/// lead out of the results directory.
-fn manifest_files(manifest: &Value) -> Vec<&str> {
-    let mut names = Vec::<&str>::deserialize(&manifest["files"]).unwrap_or_default();
-    names.retain(|name| Path::new(name).file_name() == Some(name.as_ref()));
-    names
-}
-
-fn write_manifest(directory: &Path, manifest: &impl Serialize) -> Result<(), StoreError> {
-    let text = format!("{:#}\n", json::to_value(manifest));
-    write_atomically(&directory.join(MANIFEST), |file| {
-        file.write_all(text.as_bytes())
-    })
-}
-
-/// Returns whether `directory` contains a valid `manifest.json`, even if the command that wrote it
-/// has not finished.
-pub fn has_manifest(directory: &Path) -> bool {
-    manifest_inputs(&read_manifest(directory)).is_some()
-}
-
-/// Returns whether `path` is one of the files that a command wrote to a results directory.
-pub fn is_result_file(path: &Path) -> bool {
-    let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
-        return false;
-    };
-    let manifest = read_manifest(directory);
-    manifest["tool"] == TOOL && manifest_files(&manifest).iter().any(|file| name == *file)
-}
-
-/// Reads the results of one scenario or sweep, whose runs may be spread over several directories.
-///
-/// # Errors
-/// Fails if a directory has no readable results, if the directories come from different inputs, if
-/// an incompatible build of lbsim wrote them, or if runs are missing.
-pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, StoreError> {
-    let results = read_results(directories, custom);
-    // The results of another version can fail in any of these ways, so report the version as the cause.
-    if results.is_err() {
-        for directory in directories {
-            check_version(directory).map_err(StoreError::Refused)?;
-        }
-    }
-    results
-}
-
-/// Fails if the manifest of `directory` comes from another version of lbsim or of its engine.
-fn check_version(directory: &Path) -> Result<(), UserError> {
-    let manifest = read_manifest(directory);
-    let engine = match manifest["engine"].as_str() {
-        Some(engine) if manifest["tool"] == TOOL && engine != ENGINE => engine.escape_debug(),
-        _ => return Ok(()),
-    };
-
-    let directory = directory.display();
-    let problem =
-        format!("`{directory}` was written by lbsim {engine}, but this is lbsim {ENGINE}");
-    Err(UserError::new(problem)
-        .with_file(directory)
-        .with_help("use that version, or repeat the original command to simulate the runs again"))
-}
-
-/// Like [`read`], but does not check whether another version of lbsim has caused an error.
-fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, StoreError> {
-    let directory = directories[0].display();
-    let describe =
-        |problem: &str| UserError::new(format!("`{directory}` {problem}")).with_file(&directory);
-    let refused = |problem: &str| StoreError::Refused(describe(problem));
-
-    let manifest = read_manifest(directories[0]);
-    let Some(inputs) = manifest_inputs(&manifest) else {
-        return Err(refused(
-            "contains no results of `lbsim run` or `lbsim sweep`",
-        ));
-    };
-    for other in &directories[1..] {
-        if !has_inputs(&read_manifest(other), &inputs) {
-            return Err(refused(&format!(
-                "and `{}` contain results of different sweeps or settings",
-                other.display()
-            )));
-        }
-    }
-
-    let loader = Loader::new(Path::new(""), custom);
-    let plan = Plan::new(inputs, loader).map_err(|PlanErrors { errors, .. }| {
-        let error = errors.first().map(ToString::to_string).unwrap_or_default();
-        refused(&format!(
-            "was written by an incompatible build of lbsim: {error}"
-        ))
-    })?;
-
-    let runs = Runs::read(&plan, directories, |_| true)?;
-    let missing = runs.missing(&plan).len() as u64;
-    if missing > 0 {
-        let total = pluralize(plan.run_count(), "run");
-        let is_shard = |directory: &&Path| read_manifest(directory)["is_shard"] == true;
-        let (cause, help) = if directories.iter().any(is_shard) {
-            (
-                "not all shards have finished",
-                "run it again without --shard",
-            )
-        } else {
-            (
-                "the command was interrupted",
-                "run it again, which reuses the finished runs",
-            )
-        };
-        let error = describe(&format!("is missing {} of {total}", group_digits(missing)))
-            .with_note(describe_other_engines(directories)?.unwrap_or_else(|| cause.to_owned()))
-            .with_help(help);
-        return Err(StoreError::Refused(error));
-    }
-
-    let metric_names = Vec::<&str>::deserialize(&manifest["metrics"]).unwrap_or_default();
-    Ok(Results {
-        extra_metrics: metric_names.into_iter().filter_map(metric).collect(),
-        ..runs.results(&plan)
-    })
 }
 
 /// Writes all tables and the manifest, and removes files that are left over from earlier commands.
@@ -438,10 +226,10 @@ pub fn write(
 
     remove_other_files(directory, &previous, &files);
     remove_abandoned(runs.stale_journals.iter());
-    let entries = files::list(directory).unwrap_or_default();
+    let entries = disk::list(directory).unwrap_or_default();
     remove_abandoned(entries.iter().filter(|path| is_temporary(path)));
 
-    files::sync(directory).map_err(io_error("flush", directory))
+    disk::sync(directory).map_err(io_error("flush", directory))
 }
 
 /// Writes the tables of `results` unless `directory` already has them, and removes the files of earlier

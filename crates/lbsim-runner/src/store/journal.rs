@@ -20,8 +20,8 @@ use serde::Serialize;
 use sim_core::UserError;
 
 use crate::util::digest::digest;
+use crate::util::disk::{self, temp_file_builder};
 use crate::util::error::{StoreError, io_error};
-use crate::util::files::{self, temp_file_builder};
 
 /// The subdirectory of a results directory that holds the journal files, one per process.
 pub const JOURNAL_DIR: &str = "journal";
@@ -164,7 +164,7 @@ fn locate(directory: &Path) -> Result<PathBuf, StoreError> {
 /// # Errors
 /// Fails if the subdirectory `journal` is a symbolic link or cannot be read.
 pub fn list(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
-    let mut paths = files::list(&locate(directory)?)?;
+    let mut paths = disk::list(&locate(directory)?)?;
     paths.retain(|path| path.is_file());
     Ok(paths)
 }

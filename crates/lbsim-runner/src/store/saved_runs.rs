@@ -14,10 +14,11 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::model::incident::{IncidentResult, Timeline};
 use sim_core::util::format::pluralize;
 
+use crate::execute::{Cost, Run};
 use crate::plan::identity::ENGINE;
-use crate::results::{Cost, Point, Results, Run};
+use crate::results::{Point, Results};
 use crate::store::journal::{Retention, list, read, read_first_value};
-use crate::sweep::changes::POLICY;
+use crate::study::POLICY;
 use crate::sweep::grid::PlannedPoint;
 use crate::sweep::plan::{DETAILS_SEPARATOR, Plan};
 use crate::util::error::StoreError;

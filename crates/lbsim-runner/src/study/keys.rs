@@ -9,6 +9,17 @@ use sim_core::settings::prelude::*;
 
 use crate::study::Study;
 
+/// The scenario key that selects the policies. `include`, `exclude` and `baseline` rules can use
+/// this key even if it is not an axis.
+pub const POLICY: &str = "policy";
+
+/// The scenario key that holds the list of faults.
+pub const FAULTS: &str = "faults";
+
+/// The scenario key that selects the [`Design`](sim_core::config::Design), which is how the load balancers learn about the
+/// servers.
+pub(crate) const DESIGN: &str = "design";
+
 /// The documentation of every scenario key, in the order of `lbsim list keys`.
 pub static KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Study>);
 

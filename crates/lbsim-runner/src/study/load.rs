@@ -15,8 +15,8 @@ use sim_core::settings::{join, nearest};
 use sim_core::util::time::Nanos;
 use sim_core::{RunError, UserError};
 
-use crate::results::Inputs;
 use crate::study::{Document, Study};
+use crate::sweep::Inputs;
 use crate::util::digest::{file_digest, value_digest};
 use crate::util::error::ConfigResult;
 use crate::util::files::{self, read_error_message};

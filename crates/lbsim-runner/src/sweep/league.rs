@@ -6,14 +6,14 @@
 
 use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
 
-use crate::study::{Document, assign};
 use sim_core::config::ConfigError;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Value, path_covers};
 
-use super::changes::{POLICY, VARIANT};
+use super::changes::VARIANT;
 use super::file::{Axis, SweepFile};
 use super::values::flatten_settings;
+use crate::study::{Document, POLICY, assign};
 use crate::util::error::ConfigResult;
 
 /// The value of `base` in a sweep file that selects the generated fleets instead of a scenario

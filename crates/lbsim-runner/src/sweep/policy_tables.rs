@@ -9,8 +9,8 @@ use sim_core::settings::overrides::UNSET;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Override, TomlNode, Value, join, split_key};
 
-use super::changes::{Change, POLICY, SET};
-use crate::study::Document;
+use super::changes::{Change, SET};
+use crate::study::{Document, POLICY};
 
 /// What the scenario file and the overrides of one point say about the tables in `[policy]`.
 pub(super) struct PolicyTables<'a> {

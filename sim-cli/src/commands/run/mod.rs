@@ -15,11 +15,11 @@ use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::format::join_with_and;
 use lbsim_runner::execute::Shard;
-use lbsim_runner::results::Verb;
 use lbsim_runner::store::journal::Retention;
 use lbsim_runner::store::saved_runs::Runs;
 use lbsim_runner::store::{self, Access};
-use lbsim_runner::util::files;
+use lbsim_runner::sweep::Verb;
+use lbsim_runner::util::disk;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
@@ -110,7 +110,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     planned.plan.inputs.verb = Verb::Run;
 
     if let Some(log) = &args.log {
-        files::check_replaceable(log, request_log::HEADER)?;
+        disk::check_replaceable(log, request_log::HEADER)?;
     }
     let _lock = match &shared.out {
         Some(out) => Some(open_results(out, &planned.plan, Access::default())?),

@@ -6,7 +6,7 @@ use sim_core::model::incident::{IncidentResult, Requests};
 use sim_core::util::time::{MILLISECOND, SECOND};
 
 use super::*;
-use crate::results::{Cost, Run};
+use crate::execute::{Cost, Run};
 
 const SCENARIO: &str = "duration = '100s'\npolicy = ['random', 'round_robin']
     workload.arrivals.poisson.rate = '100/s'\nfaults = [{ crash = {} }]

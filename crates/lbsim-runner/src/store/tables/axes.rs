@@ -6,7 +6,8 @@ use sim_core::util::format::unique;
 use super::float_cell;
 use super::names::column_name;
 use crate::results::Results;
-use crate::sweep::changes::{FAULTS, TRAFFIC};
+use crate::study::FAULTS;
+use crate::sweep::changes::TRAFFIC;
 use crate::sweep::values::{Quantity, Unit};
 
 /// The tables of a scenario that have the name of a column with a count or a verdict. An axis for such

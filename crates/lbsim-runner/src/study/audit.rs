@@ -18,8 +18,8 @@ use sim_core::settings::units::parse_duration;
 use sim_core::settings::{Value, join, path_covers};
 use sim_core::util::time::Nanos;
 
-use super::changes::{Changes, DESIGN, IgnoredKey, POLICY, canonical_text, find, list_leaves};
-use crate::study::KEYS;
+use super::keys::{DESIGN, KEYS, POLICY};
+use super::leaves::{canonical_text, find, list_leaves};
 
 /// The keys that have an effect only if the servers send periodic heartbeats.
 const PERIODIC_KEYS: [&str; 5] = [
@@ -89,6 +89,15 @@ pub struct SettingsAudit {
     pub duration_after_trace: Option<TraceMismatch>,
 }
 
+/// A key that the user has set but that has no effect on the scenario of one sweep point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IgnoredKey {
+    /// The ignored scenario key, or the command-line option that sets the key.
+    pub key: String,
+    /// The setting that makes `key` ineffective, such as `design=health_checks`.
+    pub cause: String,
+}
+
 /// A `duration` or a trace `length` that the user has set, and that differs from the real end of
 /// the trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,14 +147,14 @@ impl SettingsAudit {
     /// Checks the settings of one point, and records its ignored keys and the defaults that it
     /// relies on.
     ///
-    /// `explicit` is the scenario file with `changes` applied, before any defaults are filled in.
-    /// `is_generated` is true if lbsim generated the scenario file, so that only `changes` come
-    /// from the user.
+    /// `explicit` is the scenario file with the options and the sweep file applied, before any
+    /// defaults are filled in. `is_changed` says whether they affect a key. `is_generated` is true if
+    /// lbsim generated the scenario file, so that only the changed keys come from the user.
     pub fn audit_keys(
         &mut self,
         explicit: &Value,
         scenario: &Scenario,
-        changes: &Changes,
+        is_changed: impl Fn(&str) -> bool,
         is_generated: bool,
     ) {
         let resolved = ResolvedPoint::new(explicit, scenario);
@@ -160,7 +169,7 @@ impl SettingsAudit {
             // Report fewer unused keys from the scenario file than from the command line or the
             // sweep file. A scenario file may deliberately hold keys for several policies and
             // designs, of which an option selects only one.
-            let reported_cause = if changes.affects(&key) {
+            let reported_cause = if is_changed(&key) {
                 cause
             } else if resolved.is_proxy() || is_generated {
                 None

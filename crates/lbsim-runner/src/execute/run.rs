@@ -1,0 +1,46 @@
+//! What executing a run produces.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use sim_core::metrics::run_metrics::RunMetrics;
+use sim_core::metrics::run_result::RunResult;
+use sim_core::model::incident::Timeline;
+
+/// One replication of a point.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// Number of the replication, starting at 0.
+    pub replication: u32,
+    /// The metrics, or the error message if the run failed.
+    pub outcome: Result<RunMetrics, String>,
+    /// The full result, with per-server values and time series. `None` if the run failed, or if it
+    /// belongs to a sweep over several scenarios without `--details`.
+    pub details: Option<Arc<RunResult>>,
+    /// The course of a run that replays a trace or has a fault, but has no incident. An incident
+    /// has its own timeline in `outcome`.
+    pub timeline: Option<Timeline>,
+    /// The time and threads that the simulation took. A run that is reused from a journal keeps its
+    /// original cost.
+    pub cost: Cost,
+}
+
+/// The time and threads that simulating a run took. The cost depends on the machine, and affects no
+/// result.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Cost {
+    /// The number of threads that the run could use.
+    pub threads: usize,
+    /// The number of simulated requests. This includes requests that are not measured, as in the
+    /// warm-up, and the requests of any baseline simulation without faults.
+    pub requests: u64,
+    /// The wall-clock time in seconds.
+    pub wall_s: f64,
+}
+
+impl Cost {
+    /// Returns the wall-clock time per simulated request, or `None` if there were no requests.
+    pub fn ns_per_request(self) -> Option<f64> {
+        (self.requests > 0).then(|| self.wall_s * 1e9 / self.requests as f64)
+    }
+}

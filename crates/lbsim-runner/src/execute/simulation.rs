@@ -1,0 +1,126 @@
+//! Simulates one run: first its baseline if it has one, and then the scenario itself.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use sim_core::config::Scenario;
+use sim_core::engine::simulation::{Options, RunError, Simulation};
+use sim_core::metrics::run_result::{Frame, RunResult};
+use sim_core::metrics::stability::baseline_queues_keep_growing;
+use sim_core::model::incident::BaselineRole;
+use sim_core::util::time::Nanos;
+
+use super::executor::Executor;
+use super::memory_guard::{MemoryGuard, check_size};
+use crate::plan::Job;
+use crate::study::load::Loader;
+
+/// Receives the frames of an animation while the run is being simulated. A frame is a snapshot of
+/// the servers and load balancers.
+pub struct FrameSink<'a> {
+    /// The simulated time per frame. It must be a multiple of the scenario's `engine.quantum`.
+    pub interval_ns: Nanos,
+    /// The callback that receives each batch of new frames. If it returns false, the run stops.
+    pub on_frames: &'a mut (dyn FnMut(Vec<Frame>) -> bool + Send),
+}
+
+impl Executor {
+    /// Simulates one run and updates the progress. If the job needs a baseline (the same requests
+    /// without the faults), simulates that first. Returns `None` if the run was stopped.
+    ///
+    /// # Errors
+    /// Fails if the trace cannot be read, an extension returns an error, or the run needs too much memory.
+    pub fn simulate(
+        &self,
+        job: &Job,
+        scenario: &Scenario,
+        threads: usize,
+        loader: &Loader,
+        frames: Option<FrameSink<'_>>,
+    ) -> Result<Option<RunResult>, RunError> {
+        // A failed allocation would abort the process, with all its other runs.
+        check_size(scenario)?;
+
+        let single_run = job.without_baseline();
+
+        let role = if job.has_baseline {
+            let options = prepare_options(scenario, threads, loader, BaselineRole::Measure)?;
+            let Some(run) = self.simulate_once(&single_run, scenario, options, None)? else {
+                return Ok(None);
+            };
+            // The report asks for this only if the faults at 0 s may have overloaded the baseline.
+            let has_growing_queues =
+                scenario.baseline_keeps_setup() && baseline_queues_keep_growing(scenario, &run);
+            let mut baseline = run.baseline.expect("the scenario has an incident");
+            baseline.totals.has_growing_queues = has_growing_queues;
+            BaselineRole::CompareWith(baseline.into())
+        } else {
+            BaselineRole::None
+        };
+
+        let frame_ns = match &frames {
+            Some(sink) => Some(sink.interval_ns),
+            None => job.server_series_ns,
+        };
+        let options = Options {
+            frame_ns,
+            cluster_frames: frames.is_some(),
+            ..prepare_options(scenario, threads, loader, role)?
+        };
+        self.simulate_once(&single_run, scenario, options, frames)
+    }
+
+    /// Runs one simulation and updates the progress. Returns `None` if the simulation was stopped.
+    fn simulate_once(
+        &self,
+        job: &Job,
+        scenario: &Scenario,
+        options: Options,
+        mut frames: Option<FrameSink<'_>>,
+    ) -> Result<Option<RunResult>, RunError> {
+        let mut simulation = Simulation::new(scenario, job.replication, options)?;
+
+        let mut reported_ns = 0;
+        let mut report_progress = |fraction: f64| {
+            let done_ns = (job.cost_ns as f64 * fraction.min(1.0)) as u64;
+            self.progress
+                .done_ns
+                .fetch_add(done_ns.saturating_sub(reported_ns), Relaxed);
+            reported_ns = reported_ns.max(done_ns);
+        };
+
+        let mut memory = MemoryGuard::default();
+        let mut is_running = true;
+        while is_running {
+            is_running = simulation.advance()?;
+            let wants_more = match &mut frames {
+                Some(sink) => (sink.on_frames)(simulation.take_frames()),
+                None => true,
+            };
+            if !wants_more || self.stop.load(Relaxed) {
+                return Ok(None);
+            }
+
+            let running_jobs = self.progress.running.load(Relaxed);
+            memory.check(&mut simulation, scenario, running_jobs)?;
+            report_progress(simulation.now_ns() as f64 / scenario.duration_ns.max(1) as f64);
+        }
+
+        report_progress(1.0);
+        Ok(Some(simulation.finish()))
+    }
+}
+
+/// Returns the options for one simulation of `scenario`, and opens its trace if it has one.
+fn prepare_options(
+    scenario: &Scenario,
+    threads: usize,
+    loader: &Loader,
+    baseline: BaselineRole,
+) -> Result<Options, RunError> {
+    Ok(Options {
+        threads,
+        trace: loader.open_trace(scenario).map_err(RunError::Trace)?,
+        baseline,
+        ..Options::default()
+    })
+}

@@ -1,0 +1,265 @@
+//! The runs of one point, and the estimates and verdicts that follow from them.
+
+use std::sync::Arc;
+
+use lbsim_fleets::score::PolicyScore;
+use sim_core::config::Scenario;
+use sim_core::metrics::incident::Downtime;
+use sim_core::metrics::run_length::suggested_factor;
+use sim_core::metrics::run_metrics::{MetricIndex, RunMetrics};
+use sim_core::metrics::run_result::RunResult;
+use sim_core::metrics::stability::{Verdict, classify, queues_keep_growing};
+use sim_core::metrics::{LowerBound, Metric, MetricId, MetricRef};
+use sim_core::model::incident::IncidentResult;
+use sim_core::util::histogram::LatencyHistogram;
+use sim_core::util::statistics::{CONFIDENCE, Interval, PairedDifference, mean_interval};
+use sim_core::util::time::Nanos;
+
+use super::censor::{Censor, Reading};
+use crate::execute::Run;
+use crate::study::Study;
+use crate::study::audit::SettingsAudit;
+
+/// Below this utilization, latencies that swing after an incident are due to the recovery or to late
+/// timeouts, and not to queues that need a longer run. At 0.8, 14 of 262 ordinary verdicts became
+/// unclear, and at 0.95 only 3.
+const MIN_QUEUEING_UTILIZATION: f64 = 0.95;
+/// If a larger share of the requests waits at load balancers, their connections may be full even
+/// though workers are idle. In 30 random fleets, at most 48% of the requests waited if the connections
+/// were 85% busy, and at least 73% if they were full.
+const MAX_QUEUED_SHARE: f64 = 0.5;
+
+/// A point of a sweep, with its runs. A point is one policy with one value for each axis, such as
+/// `round_robin` with 40 servers.
+#[derive(Clone, Debug)]
+pub struct Point {
+    /// The resolved scenario file with this point's axis values applied. It provides the name and
+    /// the SLO.
+    pub study: Arc<Study>,
+    /// The scenario that this point simulates. It is one of the scenarios of `study`.
+    pub scenario: Arc<Scenario>,
+    /// Label of the policy. If a policy appears with different settings, its labels show the
+    /// settings that differ, as in `two_choices(choices=3)`.
+    pub policy: String,
+    /// This point's value for each key in [`Results::axes`](super::Results::axes), as written in the sweep file.
+    pub axis_values: Vec<String>,
+    /// Index in `Results::points` of the point that this point is compared with, as selected by
+    /// `baseline` in the sweep file. `None` if there is no such comparison.
+    pub baseline: Option<usize>,
+    /// Which of the user's settings have no effect at this point, and which defaults the point
+    /// relies on.
+    pub audit: Arc<SettingsAudit>,
+    /// The runs, ordered by replication.
+    pub runs: Vec<Run>,
+}
+
+impl Point {
+    /// Creates a point for the first policy of `study`, without any runs. `policy` is the label of
+    /// that policy.
+    pub fn new(study: Arc<Study>, policy: String) -> Self {
+        Self {
+            scenario: Arc::clone(&study.scenarios[0]),
+            study,
+            policy,
+            axis_values: Vec::new(),
+            baseline: None,
+            audit: Arc::default(),
+            runs: Vec::new(),
+        }
+    }
+
+    /// Returns the metrics of the runs that did not fail.
+    pub fn run_metrics(&self) -> impl Iterator<Item = &RunMetrics> {
+        self.runs.iter().filter_map(|run| run.outcome.as_ref().ok())
+    }
+
+    /// Returns the full result of each run, including its time series. Skips the runs that kept
+    /// only their metrics.
+    pub fn details(&self) -> impl Iterator<Item = &RunResult> {
+        self.runs.iter().filter_map(|run| run.details.as_deref())
+    }
+
+    /// Returns the number of runs that failed.
+    pub fn failed_runs(&self) -> usize {
+        self.runs.len() - self.run_metrics().count()
+    }
+
+    /// Estimates a metric and its 95% confidence interval, and says whether the value is
+    /// [censored](crate::results::censor). Returns `None` if no run has a value.
+    ///
+    /// A percentile or a maximum is computed over all runs together. The downtime is the median of
+    /// the runs, and any other metric is their mean. If the queues keep growing, latencies and
+    /// waiting times are only lower bounds.
+    pub fn read<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Reading> {
+        let metric = metric.into();
+        let estimate =
+            MetricIndex::resolve(&self.scenario, metric)?.estimate(self.run_metrics())?;
+        Some(Censor::new(self).read(metric, estimate))
+    }
+
+    /// Returns the value of a metric, or `None` if no run has a value.
+    ///
+    /// Also returns `None` if the value is [censored](crate::results::censor): the true value may be worse,
+    /// as when the queues are still growing at the end of a run. [`Self::read`] returns such values
+    /// too.
+    pub fn mean<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<f64> {
+        let reading = self.read(metric)?;
+        (!reading.is_censored()).then_some(reading.estimate.mean)
+    }
+
+    /// Returns the value of a metric, even if it is [censored](crate::results::censor), which means that the
+    /// true value may be worse. Returns 0 if no run has a value.
+    pub fn observed<'a>(&self, metric: impl Into<MetricRef<'a>>) -> f64 {
+        self.read(metric)
+            .map_or(0.0, |reading| reading.estimate.mean)
+    }
+
+    /// Returns the value of a metric in each run that has a value.
+    pub fn values_by_run(&self, metric: &Metric) -> impl Iterator<Item = f64> {
+        let index = MetricIndex::resolve(&self.scenario, metric.into());
+        self.run_metrics()
+            .filter_map(move |run| run.value_at(index?))
+    }
+
+    /// Computes `value` from the full result of each run, and returns the mean with its confidence
+    /// interval. Returns `None` if no run yields a value.
+    pub fn estimate_with(&self, value: impl Fn(&RunResult) -> Option<f64>) -> Option<Interval> {
+        let values: Vec<f64> = self.details().filter_map(value).collect();
+        mean_interval(&values, CONFIDENCE)
+    }
+
+    /// Estimates the value of `metric` at this point minus its value at `other`. Returns `None` if
+    /// no replication has a value at both points.
+    ///
+    /// Runs with the same replication number are compared in pairs, because they use the same
+    /// random numbers.
+    pub fn difference(&self, other: &Self, metric: &Metric) -> Option<PairedDifference> {
+        let index = |point: &Self| MetricIndex::resolve(&point.scenario, metric.into());
+        index(self)?.difference(index(other)?, &self.paired_runs(other))
+    }
+
+    /// Pairs each run of this point with the run of `other` that has the same replication number.
+    /// Skips a pair if either run failed.
+    pub(crate) fn paired_runs<'p>(
+        &'p self,
+        other: &'p Self,
+    ) -> Vec<(&'p RunMetrics, &'p RunMetrics)> {
+        let pair = |run: &'p Run| {
+            let index = other
+                .runs
+                .binary_search_by_key(&run.replication, |run| run.replication);
+            let other = &other.runs[index.ok()?];
+            run.outcome.as_ref().ok().zip(other.outcome.as_ref().ok())
+        };
+        self.runs.iter().filter_map(pair).collect()
+    }
+
+    /// Returns the mean of [`RunMetrics::max_utilization`] over the runs.
+    pub fn max_utilization(&self) -> f64 {
+        let sum: f64 = self.run_metrics().map(|run| run.max_utilization).sum();
+        sum / self.run_metrics().count() as f64
+    }
+
+    /// Returns whether the runs are too short to give reliable confidence intervals.
+    pub fn too_short(&self) -> bool {
+        self.suggested_duration_ns().is_some()
+    }
+
+    /// Returns a longer `duration` to try if the runs are too short, and otherwise `None`.
+    ///
+    /// Also returns `None` if the load exceeds the fleet's capacity, because the queues would then
+    /// keep growing however long the run is. Runs with an incident can be too short only if the service
+    /// has recovered, and if its [utilization](Self::max_utilization) is at least 95% or most requests
+    /// wait at load balancers.
+    pub fn suggested_duration_ns(&self) -> Option<Nanos> {
+        if let Some(downtime) = self.downtime()
+            && (downtime.is_censored() || !self.is_nearly_full())
+        {
+            return None;
+        }
+        let factor = suggested_factor(&self.run_metrics().collect::<Vec<_>>())?;
+        let duration_ns = self.scenario.duration_ns.saturating_mul(factor);
+        (self.verdict() != Some(Verdict::Overloaded)).then_some(duration_ns)
+    }
+
+    /// Returns whether the incident may have left no spare workers, cores or connections.
+    fn is_nearly_full(&self) -> bool {
+        if self.max_utilization() >= MIN_QUEUEING_UTILIZATION {
+            return true;
+        }
+        let Some(incident) = self.incident() else {
+            return false;
+        };
+
+        // The requests that arrive before a late fault would dilute the share that waits.
+        let window = self.scenario.window();
+        let since_fault_ns = window
+            .end
+            .saturating_sub(incident.start_ns.max(window.start));
+        let share_since_fault = since_fault_ns as f64 / (window.end - window.start) as f64;
+        let arrived = share_since_fault * self.observed(MetricId::Arrived);
+        self.observed(MetricId::QueuedTotal) > MAX_QUEUED_SHARE * arrived
+    }
+
+    /// Classifies the runs together, for example as stable or overloaded. Returns `None` if every
+    /// run failed.
+    ///
+    /// If faults start or end during the measurement, returns only `Backlogged` (the queues keep
+    /// growing) or `None`. Other verdicts would depend on how long the runs continue after the
+    /// faults.
+    pub fn verdict(&self) -> Option<Verdict> {
+        let runs: Vec<&RunMetrics> = self.run_metrics().collect();
+        if self.incident().is_some() {
+            return queues_keep_growing(&runs).then_some(Verdict::Backlogged);
+        }
+        (!runs.is_empty()).then(|| classify(&runs))
+    }
+
+    /// Returns whether the queues stay bounded, or `false` if every run failed. If faults start or
+    /// end during the measurement, only the time after the last start or end counts.
+    pub fn is_steady(&self) -> bool {
+        let runs: Vec<&RunMetrics> = self.run_metrics().collect();
+        !runs.is_empty() && !queues_keep_growing(&runs)
+    }
+
+    /// Returns the measurements of the incident in the first successful run, or `None` without an
+    /// incident.
+    ///
+    /// An incident consists of the faults that start or end during the measurement. They do so at
+    /// the same times in all runs.
+    pub fn incident(&self) -> Option<&IncidentResult> {
+        self.run_metrics().next()?.incident.as_deref()
+    }
+
+    /// Returns the downtimes of the runs, or `None` without an incident.
+    pub fn downtime(&self) -> Option<Downtime> {
+        Downtime::for_runs(&self.run_metrics().collect::<Vec<_>>())
+    }
+
+    /// Returns whether any run has an outage that may recur, because a server with a permanent fault is only ejected.
+    /// One run is enough, because the server returns in the other runs too.
+    pub fn may_outage_recur(&self) -> bool {
+        self.run_metrics().any(|run| run.may_outage_recur)
+    }
+
+    /// Merges the latency histograms of all runs.
+    pub fn latency(&self) -> LatencyHistogram {
+        let mut latency = LatencyHistogram::default();
+        for run in self.run_metrics() {
+            latency.merge(&run.latency().unpack());
+        }
+        latency
+    }
+
+    /// Returns the lowest latency that any policy can reach with this point's servers, load and
+    /// timeouts, or `None` if no bound is known.
+    pub fn lower_bound(&self) -> Option<LowerBound> {
+        LowerBound::new(&self.scenario)
+    }
+
+    /// Returns the score by which `lbsim sweep fleets` ranks this point's policy.
+    pub fn score(&self) -> PolicyScore {
+        let runs: Vec<&RunMetrics> = self.run_metrics().collect();
+        PolicyScore::new(&self.policy, &self.scenario, &runs, self.too_short())
+    }
+}

@@ -1,0 +1,53 @@
+//! The files and options of a command, from which its sweep can be planned again.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::changes::Changes;
+
+/// The command that has produced some results.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verb {
+    /// `lbsim run`, which fails if the results miss the user's SLO or a bound in `[expect]`.
+    Run,
+    /// `lbsim sweep`, which checks neither.
+    #[default]
+    Sweep,
+}
+
+/// The files and options that a command was given. They are saved with the results, so that the
+/// results can be loaded without the original files.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Inputs {
+    /// The command that was given these inputs.
+    #[serde(default)]
+    pub verb: Verb,
+    /// Text of the sweep file, if there is one.
+    pub sweep: Option<String>,
+    /// Text of the scenario file.
+    pub scenario: String,
+    /// Name of the scenario file, without its directory. The scenario key `name` takes its default
+    /// from this name.
+    pub scenario_file: String,
+    /// Path of the scenario or sweep file on the command line. The path is relative if the file is
+    /// below the working directory. For standard input, this is a digest of the text.
+    #[serde(default)]
+    pub source: String,
+    /// The overrides from the command line, such as `--set` or `--servers`.
+    pub changes: Changes,
+    /// Whether `--details` is set. Each run then keeps its full result, and records the load of each
+    /// server over time. If only the policy varies, the runs keep their full results anyway.
+    pub details: bool,
+    /// Contents of the small files that the scenario refers to, by file name.
+    pub files: BTreeMap<String, String>,
+    /// Digests of the traces that the scenario refers to, by file name.
+    pub traces: BTreeMap<String, String>,
+    /// The measured properties of each trace, such as its length, by a digest of the trace's
+    /// settings.
+    pub trace_summaries: BTreeMap<String, lbsim_trace::Summary>,
+    /// The measured request rate of each trace, in requests per second before scaling. The key is
+    /// a digest of the trace's settings and of the duration of the run.
+    pub trace_rates: BTreeMap<String, f64>,
+}
