@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
-use lbsim_runner::execute::Task;
-use lbsim_runner::store::saved_runs::Runs;
-use lbsim_runner::store::{self, Access, Lock};
-use lbsim_runner::sweep::plan::Plan;
+use lbsim_runner::execute::{Executor, Runs};
+use lbsim_runner::plan::Plan;
+use lbsim_runner::store::{Access, ResultsDir};
+use lbsim_runner::sweep::Sweep;
 use lbsim_runner::util::error::StoreError;
 use sim_core::UserError;
 
@@ -24,13 +24,12 @@ pub fn store_error(error: StoreError) -> CliError {
     CliError::new(EXIT_TEMPORARY, UserError::from(error).with_help(help))
 }
 
-/// Creates or opens the results directory `out`, and locks it. The caller must keep the lock until
-/// all files are written.
+/// Creates or opens the results directory `out`, and locks it.
 ///
 /// # Errors
 /// The directory cannot be created, or contains unrelated files or results.
-pub fn open_results(out: &Path, plan: &Plan, access: Access) -> Result<Lock, CliError> {
-    store::open(out, plan, access, || announce_wait(out)).map_err(store_error)
+pub fn open_results(out: &Path, sweep: &Sweep, access: Access) -> Result<ResultsDir, CliError> {
+    ResultsDir::open(out, sweep, access, || announce_wait(out)).map_err(store_error)
 }
 
 /// Tells the user that this command is waiting for another command to unlock `directory`.
@@ -41,28 +40,33 @@ pub fn announce_wait(directory: &Path) {
     ));
 }
 
-/// Executes the runs of `task`, and shows their progress unless `is_quiet` is set.
+/// Executes the runs of `plan` that `out` lacks, and shows their progress unless `is_quiet` is set.
 ///
 /// # Errors
-/// A signal such as Ctrl-C stops the runs, or [`Task::run`] fails.
-pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
-    let Task {
-        results_dir: out,
-        executor,
-        ..
-    } = *task;
+/// A signal such as Ctrl-C stops the runs, or [`ResultsDir::resume`] fails.
+pub fn simulate(
+    plan: &Plan,
+    out: Option<&mut ResultsDir>,
+    executor: &Executor,
+    is_quiet: bool,
+) -> Result<Runs, CliError> {
+    let saves_runs = out.is_some();
+    let run = || match out {
+        Some(out) => out.resume(plan, executor),
+        None => executor.run_all(plan),
+    };
+
     signals::install_handlers(&executor.stop)?;
     let runs = if is_quiet {
-        task.run()
+        run()
     } else {
-        run_with_progress(&executor.progress, || task.run())
+        run_with_progress(&executor.progress, run)
     };
-    let runs = runs.map_err(store_error)?;
-    if runs.is_stopped {
-        if out.is_some() {
+    let Some(runs) = runs.map_err(store_error)? else {
+        if saves_runs {
             print_status("Stopped. Finished runs are saved; run the same command again to resume.");
         }
         return Err(signals::interruption());
-    }
+    };
     Ok(runs)
 }

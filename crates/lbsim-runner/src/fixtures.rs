@@ -3,6 +3,9 @@
 use sim_core::config::Scenario;
 
 use crate::study::Study;
+use crate::study::load::Loader;
+use crate::sweep::{Inputs, Sweep};
+use crate::util::files::embedded_text;
 
 /// Returns a study of a fleet at 80% utilization. Its run simulates about `requests` requests, but
 /// lasts at least 20 ms.
@@ -31,4 +34,13 @@ servers = [{{ count = {servers}, concurrency = 4, backlog = "off", service_time.
 /// Returns the scenario of [`study`].
 pub fn scenario(servers: u32, nodes: u32, policy: &str, requests: u64) -> Scenario {
     study(servers, nodes, policy, requests).first().clone()
+}
+
+/// Returns the sweep of the built-in scenario, without options.
+pub fn sweep() -> Sweep {
+    let inputs = Inputs {
+        scenario: embedded_text("fleet.toml").to_owned(),
+        ..Inputs::default()
+    };
+    Sweep::new(inputs, Loader::default()).expect("valid")
 }

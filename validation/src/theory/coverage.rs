@@ -3,7 +3,8 @@
 //! Each row of `validation/theory/computed/coverage.csv` is run as a user would run it, once per seed. A result is
 //! **right** if its interval contains the exact value, or if its runs are marked as too short.
 
-use lbsim_runner::execute::{Executor, simulate};
+use lbsim_runner::execute::Executor;
+use lbsim_runner::results::simulate;
 use lbsim_runner::study::Study;
 use rayon::prelude::*;
 use serde::{Deserialize, Serialize};

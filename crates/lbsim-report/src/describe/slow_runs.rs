@@ -1,7 +1,7 @@
 //! The warning at the start of a command that will spend a long time on heartbeats or health checks.
 
+use lbsim_runner::plan::Plan;
 use lbsim_runner::plan::periodic_work::PeriodicWork;
-use lbsim_runner::sweep::plan::Plan;
 use sim_core::config::Scenario;
 use sim_core::model::trace::TRACE_KEY;
 
@@ -10,11 +10,6 @@ use crate::format::number;
 /// Returns a warning that says why the runs of `plan` will be slow, and how to shorten them.
 /// Returns `None` unless heartbeats or health checks will make the runs slow.
 pub fn warning(plan: &Plan) -> Option<String> {
-    // `lbsim sweep fleets` runs a fixed benchmark, so advice to change its settings would not help.
-    if plan.is_league() {
-        return None;
-    }
-
     let scenarios = || plan.specs.iter().map(|spec| &*spec.scenario);
     let simulations = plan.specs.iter().flat_map(|spec| {
         let count = spec.job.simulation_count() as usize;

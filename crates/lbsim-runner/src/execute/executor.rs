@@ -51,6 +51,12 @@ impl Progress {
         self.cost_ns.fetch_add(cost_ns, Relaxed);
     }
 
+    /// Counts `count` saved runs as finished.
+    pub(crate) fn add_reused(&self, count: u64) {
+        self.runs.fetch_add(count, Relaxed);
+        self.finished.fetch_add(count, Relaxed);
+    }
+
     /// Returns the fraction of the estimated work that is done.
     pub fn fraction_done(&self) -> f64 {
         self.done_ns.load(Relaxed) as f64 / self.cost_ns.load(Relaxed).max(1) as f64
@@ -170,7 +176,7 @@ struct JobQueue {
 impl JobQueue {
     fn new(mut jobs: Vec<Job>, max_running: usize, budget_bytes: u64) -> Self {
         // Equally long jobs start in the order of the plan.
-        jobs.sort_by_key(|job| (job.cost_ns, Reverse((job.spec, job.replication))));
+        jobs.sort_by_key(|job| (job.cost_ns, Reverse(job.id)));
         Self {
             waiting: jobs,
             running: 0,
@@ -219,12 +225,15 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::plan::RunId;
 
     /// Creates one job for each pair of cost and memory.
     fn jobs(sizes: &[(u64, u64)]) -> Vec<Job> {
         let job = |(spec, &(cost_ns, bytes))| Job {
-            spec,
-            replication: 0,
+            id: RunId {
+                spec,
+                replication: 0,
+            },
             cost_ns,
             has_baseline: false,
             bytes,
@@ -245,7 +254,7 @@ mod tests {
     fn long_jobs_start_first_and_oversized_jobs_still_run() {
         let mut order = Vec::new();
         let collect = |job: Job, ()| -> Result<(), ()> {
-            order.push(job.spec);
+            order.push(job.id.spec);
             Ok(())
         };
         let jobs = jobs(&[(1, 10), (9, 800), (9, 50), (5, 20)]);
@@ -276,7 +285,7 @@ mod tests {
     #[test]
     fn an_error_or_a_stop_request_ends_the_work_early() {
         let fails = |job: Job, _| {
-            if job.spec == 1 {
+            if job.id.spec == 1 {
                 Err("no")
             } else {
                 Ok(Some(()))

@@ -1,4 +1,6 @@
-//! Executes the runs of a plan that have no result yet, and saves each result immediately.
+//! Executes the runs of a plan on threads, within a memory budget.
+//!
+//! This stage reads no saved runs and writes no files. It hands each finished run to its caller.
 
 #![expect(clippy::disallowed_types, reason = "cost.csv says how long runs took")]
 
@@ -8,12 +10,10 @@ mod run;
 mod simulation;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use crate::study::Study;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::metrics::memory;
@@ -22,144 +22,54 @@ use sim_core::metrics::run_result::{RunResult, SeriesBin};
 use sim_core::model::incident::Timeline;
 
 pub use self::executor::{Executor, Progress, with_thread_pool};
-pub use self::run::{Cost, Run};
+pub use self::run::{Cost, FailedRun, Run, Runs};
 pub use self::simulation::FrameSink;
-use crate::plan::Job;
-use crate::results::Results;
-use crate::store::journal::Journal;
-use crate::store::saved_runs::{RunId, Runs, StoredRun};
-use crate::study::load::Loader;
-use crate::sweep::Inputs;
-use crate::sweep::plan::{Plan, RunSpec};
+use crate::plan::{Job, Keep, OnFailure, Plan, RunId};
 use crate::util::error::StoreError;
 
 /// A run keeps no timeline if `engine.sample_interval` gives it more bins than this.
 const MAX_TIMELINE_BINS: usize = 1_000;
 
-/// A plan, together with everything that is needed to execute it.
-pub struct Task<'a> {
-    /// The runs to execute.
-    pub plan: &'a Plan,
-    /// The part of the plan that this process executes.
-    pub shard: Shard,
-    /// The results directory, or `None` to save nothing to disk. The task reuses the runs in the
-    /// directory's journals, and saves new runs there.
-    pub results_dir: Option<&'a Path>,
-    /// The executor, which provides the threads, the memory budget and the stop flag.
-    pub executor: &'a Executor,
-}
-
-/// A part of a plan's runs, as selected by `--shard`. Each shard is executed by a separate process,
-/// and no run is in two shards.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shard {
-    /// The number of this shard, from 0.
-    pub index: u32,
-    /// The total number of shards.
-    pub count: u32,
-}
-
-impl Shard {
-    /// The single shard that contains all runs.
-    pub const ALL: Self = Self { index: 0, count: 1 };
-}
-
-/// Simulates all runs of `study` without saving them. Returns `None` if the executor was stopped.
-///
-/// # Errors
-/// Fails if the scenario replays a trace, or if a run fails.
-pub fn simulate(study: Study, executor: &Executor) -> Result<Option<Results>, StoreError> {
-    let loader = Loader::default().restricted(|_| Err("no files".into()));
-    let plan = Plan::for_studies(vec![study], Inputs::default(), loader);
-    let plan = plan.map_err(|_| StoreError::Refused("it has a trace".into()))?;
-    Task::new(&plan, executor).run_to_results()
-}
-
-impl<'a> Task<'a> {
-    /// Creates a task for all runs of a plan, without a results directory.
-    pub const fn new(plan: &'a Plan, executor: &'a Executor) -> Self {
-        Self {
-            plan,
-            shard: Shard::ALL,
-            results_dir: None,
-            executor,
-        }
-    }
-
-    /// Executes the task and returns the results of all points, or `None` if the executor was
-    /// stopped.
+impl Executor {
+    /// Executes all runs of `plan` without saving them. Returns `None` if the executor was stopped.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Self::run`].
-    pub fn run_to_results(&self) -> Result<Option<Results>, StoreError> {
-        let runs = self.run()?;
-        Ok((!runs.is_stopped).then(|| runs.results(self.plan)))
+    /// Fails like [`Self::check_details_fit`] and [`Self::run`].
+    pub fn run_all(&self, plan: &Plan) -> Result<Option<Runs>, StoreError> {
+        self.check_details_fit(plan)?;
+        self.run(plan, plan.run_ids(), |_, _| Ok(()))
     }
 
-    /// Returns whether the run `id` belongs to the shard that this process executes. Runs are
-    /// assigned to shards in round-robin order.
-    fn is_in_shard(&self, id: RunId) -> bool {
-        let position =
-            u64::from(id.spec) * u64::from(self.plan.replications) + u64::from(id.replication);
-        position % u64::from(self.shard.count) == u64::from(self.shard.index)
-    }
-
-    /// Executes the runs of the shard that have no result yet or that failed earlier.
+    /// Executes the runs `ids` of `plan`, and passes each to `save` as soon as it has finished.
+    /// Returns `None` if the executor was stopped.
     ///
     /// # Errors
-    /// Fails if a journal cannot be read or written, or if the results of `--details` would not fit
-    /// into memory.
-    ///
-    /// A failed run is an error if the plan has a single scenario. In a larger sweep
-    /// ([`Plan::is_grid`]), the failure is recorded and the other runs continue.
-    ///
-    /// An error from an engine extension ends even a larger sweep, unless lbsim generated the sweep
-    /// itself for `--why`.
-    pub fn run(&self) -> Result<Runs, StoreError> {
-        self.check_details_fit()?;
-
-        let runs = self.reuse_saved_runs()?;
-        let mut missing = runs.missing(self.plan);
-        missing.retain(|id| self.is_in_shard(*id));
-        self.run_missing(runs, missing)
-    }
-
-    /// Executes the runs in `missing`, and adds them to `runs`. Fails like [`Self::run`].
-    pub(crate) fn run_missing(
+    /// Fails if `save` fails, if a trace has changed, or if a run fails and the plan's [`OnFailure`]
+    /// does not let the other runs continue.
+    pub fn run(
         &self,
-        mut runs: Runs,
-        missing: Vec<RunId>,
-    ) -> Result<Runs, StoreError> {
-        if missing.is_empty() {
-            return Ok(runs);
-        }
-
-        // Create the journal first, so that an unwritable directory fails before any simulation.
-        let journal = match self.results_dir {
-            Some(directory) => Some(Journal::create(directory, self.plan.retention)?),
-            None => None,
+        plan: &Plan,
+        ids: impl IntoIterator<Item = RunId>,
+        save: impl Fn(RunId, &Run) -> Result<(), StoreError> + Sync,
+    ) -> Result<Option<Runs>, StoreError> {
+        let jobs = ids.into_iter().map(|id| plan.job(id)).collect();
+        let execute = |job: Job, threads| {
+            let Some(run) = self.run_job(plan, &job, threads)? else {
+                return Ok(None);
+            };
+            save(job.id, &run)?;
+            Ok(Some(run))
         };
-        let jobs = missing.into_iter().map(|id| self.job(id)).collect();
-        let all_finished = self.execute_jobs(jobs, &mut runs, journal.as_ref())?;
-        runs.is_stopped = !all_finished;
 
-        if let Some(journal) = &journal {
-            journal.flush()?;
-        }
-        Ok(runs)
-    }
-
-    /// Loads the successful runs of the shard from the results directory, and counts them as progress.
-    fn reuse_saved_runs(&self) -> Result<Runs, StoreError> {
-        let directories = self.results_dir.as_slice();
-        let mut runs = Runs::read(self.plan, directories, |id| self.is_in_shard(id))?;
-        runs.finished.retain(|_, run| run.outcome.is_ok());
-        runs.reused = runs.finished.len() as u64;
-
-        let progress = &self.executor.progress;
-        progress.runs.fetch_add(runs.reused, Relaxed);
-        progress.finished.fetch_add(runs.reused, Relaxed);
-        Ok(runs)
+        let mut runs = Runs::default();
+        let all_finished = self.run_jobs::<_, StoreError>(jobs, execute, |job, run| {
+            if run.outcome.is_err() {
+                self.progress.failed.fetch_add(1, Relaxed);
+            }
+            runs.finished.insert(job.id, run);
+            Ok(())
+        })?;
+        Ok(all_finished.then_some(runs))
     }
 
     /// Checks the memory that `--details` needs on this machine.
@@ -167,24 +77,20 @@ impl<'a> Task<'a> {
     /// # Errors
     /// Fails if `--details` is set and the full results of all runs would not fit into memory.
     /// Sharding does not help, because writing the tables needs all results at the same time.
-    pub fn check_details_fit(&self) -> Result<(), StoreError> {
-        if !self.plan.inputs.details {
+    pub fn check_details_fit(&self, plan: &Plan) -> Result<(), StoreError> {
+        let Keep::ServerSeries { .. } = plan.needs.keep else {
             return Ok(());
-        }
+        };
 
-        let bytes_per_replication: u64 = self
-            .plan
-            .specs
-            .iter()
-            .map(|spec| memory::estimate(&spec.scenario).result_bytes)
-            .sum();
-        let bytes = bytes_per_replication.saturating_mul(self.plan.replications.into());
-        if bytes <= self.executor.memory_bytes {
+        let jobs = plan.specs.iter().map(|spec| spec.job);
+        let bytes_per_replication: u64 = jobs.map(|job| job.retained_bytes).sum();
+        let bytes = bytes_per_replication.saturating_mul(plan.replications.into());
+        if bytes <= self.memory_bytes {
             return Ok(());
         }
 
         let needed = memory::format_bytes(bytes);
-        let available = memory::format_bytes(self.executor.memory_bytes);
+        let available = memory::format_bytes(self.memory_bytes);
         let problem = format!(
             "--details needs about {needed} of memory for this sweep, and {available} is available"
         );
@@ -192,64 +98,17 @@ impl<'a> Task<'a> {
         Err(StoreError::Refused(UserError::new(problem).with_help(help)))
     }
 
-    /// Returns the job that executes a run.
-    fn job(&self, id: RunId) -> Job {
-        let spec = &self.plan.specs[id.spec as usize];
-        let mut job = Job {
-            spec: id.spec,
-            replication: id.replication,
-            ..spec.job
-        };
-        if self.plan.keeps_details() {
-            job.retained_bytes = memory::estimate(&spec.scenario).result_bytes;
-            // Only `server_series.csv` shows the load of each server over time, so record the load
-            // only if there is a results directory.
-            if self.results_dir.is_some() {
-                job.server_series_ns = self.plan.server_series_ns(&spec.scenario);
-            }
-        }
-        job
-    }
-
-    /// Executes `jobs`, and adds each result to `runs` and to the journal. Returns false if the
-    /// executor was stopped.
-    fn execute_jobs(
-        &self,
-        jobs: Vec<Job>,
-        runs: &mut Runs,
-        journal: Option<&Journal>,
-    ) -> Result<bool, StoreError> {
-        self.executor.run_jobs(
-            jobs,
-            |job, threads| self.execute_job(&job, threads, journal),
-            |job, run| {
-                if run.outcome.is_err() {
-                    self.executor.progress.failed.fetch_add(1, Relaxed);
-                }
-                let id = RunId {
-                    spec: job.spec,
-                    replication: job.replication,
-                };
-                runs.finished.insert(id, run);
-                Ok(())
-            },
-        )
-    }
-
-    /// Executes one job, and saves its run to the journal. Returns `None` if it was stopped.
-    fn execute_job(
-        &self,
-        job: &Job,
-        threads: usize,
-        journal: Option<&Journal>,
-    ) -> Result<Option<Run>, StoreError> {
+    /// Executes one job of `plan`. Returns `None` if it was stopped.
+    fn run_job(&self, plan: &Plan, job: &Job, threads: usize) -> Result<Option<Run>, StoreError> {
         let started = Instant::now();
-        let spec = &self.plan.specs[job.spec as usize];
+        let scenario = &plan.spec(job.id).scenario;
 
-        let simulated = catch_panic(&spec.scenario, || self.simulate(job, threads));
-        self.plan
-            .loader
-            .check_trace_unchanged(&spec.scenario)
+        let simulated = catch_panic(scenario, || {
+            let result = self.simulate(job, scenario, threads, &plan.loader, None)?;
+            Ok(result.map(|result| (RunMetrics::from_result(scenario, &result), result)))
+        });
+        plan.loader
+            .check_trace_unchanged(scenario)
             .map_err(StoreError::Refused)?;
 
         let mut requests = 0;
@@ -259,20 +118,20 @@ impl<'a> Task<'a> {
             Ok(None) => return Ok(None),
             Ok(Some((metrics, result))) => {
                 requests = count_simulated_requests(&result);
-                timeline = extract_timeline(&spec.scenario, &result);
-                if self.plan.keeps_details() {
+                timeline = extract_timeline(scenario, &result);
+                if plan.needs.keep != Keep::Metrics {
                     details = Some(Arc::new(result));
                 }
                 Ok(metrics)
             }
             Err(error) => {
-                let message = self.tolerate_failure(job, error)?;
+                let message = tolerate_failure(plan, job.id, error)?;
                 Err(message)
             }
         };
 
-        let run = Run {
-            replication: job.replication,
+        Ok(Some(Run {
+            replication: job.id.replication,
             outcome,
             details,
             timeline,
@@ -281,40 +140,21 @@ impl<'a> Task<'a> {
                 requests,
                 wall_s: started.elapsed().as_secs_f64(),
             },
-        };
-
-        if let Some(journal) = journal {
-            let key = spec.run_key(run.replication);
-            journal.append(&key, &StoredRun::new(&run))?;
-        }
-        Ok(Some(run))
+        }))
     }
+}
 
-    /// Returns the message to record for a failed job if the other jobs may continue. Otherwise, returns
-    /// the error that ends the command. [`Self::run`] gives the rules.
-    fn tolerate_failure(&self, job: &Job, error: StoreError) -> Result<String, StoreError> {
-        match error {
-            StoreError::Extension(error) if !self.plan.is_experiment => {
-                let spec = &self.plan.specs[job.spec as usize];
-                let point = self.plan.describe(&self.plan.points[spec.point]);
-                let note = format!("in replication {} of {point}", job.replication);
-                Err(StoreError::Extension(error.with_note(note)))
-            }
-            // One failed run must not cost a grid the results of its other points.
-            error if self.plan.is_grid => Ok(error.to_string()),
-            error => Err(error),
+/// Returns the message to record for a failed run if the other runs may continue. Otherwise, returns
+/// the error that ends the command.
+fn tolerate_failure(plan: &Plan, id: RunId, error: StoreError) -> Result<String, StoreError> {
+    match (plan.needs.on_failure, error) {
+        (OnFailure::Stop | OnFailure::Continue, StoreError::Extension(error)) => {
+            let point = plan.first_point(plan.spec(id)).describe();
+            let note = format!("in replication {} of {point}", id.replication);
+            Err(StoreError::Extension(error.with_note(note)))
         }
-    }
-
-    /// Simulates one run and returns its metrics and full result, or `None` if it was stopped.
-    fn simulate(
-        &self,
-        job: &Job,
-        threads: usize,
-    ) -> Result<Option<(RunMetrics, RunResult)>, StoreError> {
-        let RunSpec { scenario, .. } = &self.plan.specs[job.spec as usize];
-        let run = (self.executor).simulate(job, scenario, threads, &self.plan.loader, None)?;
-        Ok(run.map(|run| (RunMetrics::from_result(scenario, &run), run)))
+        (OnFailure::Stop, error) => Err(error),
+        (OnFailure::Continue | OnFailure::AlwaysContinue, error) => Ok(error.to_string()),
     }
 }
 
@@ -382,7 +222,9 @@ mod tests {
     use sim_core::metrics::MetricId;
 
     use super::*;
-    use crate::results::Point;
+    use crate::fixtures;
+    use crate::results::{Point, simulate};
+    use crate::study::Study;
 
     /// Simulates one run of four servers, each of which can serve 40 req/s.
     fn simulate_fleet(settings: &str, executor: &Executor) -> Point {
@@ -410,6 +252,25 @@ mod tests {
             {settings}"
         );
         simulate_fleet(&settings, executor)
+    }
+
+    #[test]
+    fn only_always_continue_tolerates_the_error_of_an_extension() {
+        let mut plan = fixtures::sweep().plan;
+        for (on_failure, expected) in [
+            (OnFailure::Stop, [false, false]),
+            (OnFailure::Continue, [true, false]),
+            (OnFailure::AlwaysContinue, [true, true]),
+        ] {
+            plan.needs.on_failure = on_failure;
+            let errors = [
+                StoreError::RunFailed("no memory".into()),
+                StoreError::Extension("refused".into()),
+            ];
+            let tolerated =
+                errors.map(|error| tolerate_failure(&plan, RunId::default(), error).is_ok());
+            assert_eq!(tolerated, expected, "{on_failure:?}");
+        }
     }
 
     #[test]

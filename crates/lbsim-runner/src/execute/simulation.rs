@@ -77,7 +77,7 @@ impl Executor {
         options: Options,
         mut frames: Option<FrameSink<'_>>,
     ) -> Result<Option<RunResult>, RunError> {
-        let mut simulation = Simulation::new(scenario, job.replication, options)?;
+        let mut simulation = Simulation::new(scenario, job.id.replication, options)?;
 
         let mut reported_ns = 0;
         let mut report_progress = |fraction: f64| {

@@ -8,9 +8,6 @@ use sim_core::util::time::{Nanos, seconds};
 use super::periodic_work::PeriodicWork;
 use super::run_size::estimate_size;
 
-/// The approximate maximum number of rows in `server_series.csv`, which is about 35 MB.
-const MAX_SERVER_SERIES_ROWS: u64 = 1_000_000;
-
 // `Job::estimate` adds up the following costs. Each cost is wall-clock time on one thread.
 
 /// The base cost of simulating a request, measured with 1,000 servers.
@@ -34,13 +31,20 @@ const TICK_NS: f64 = 3_000.0;
 /// The number of ticks in which a request causes work: arrival, dispatch, service and response.
 const TICKS_PER_REQUEST: f64 = 4.0;
 
-/// A run to execute, with estimates of its time and memory.
-#[derive(Clone, Copy, Debug)]
-pub struct Job {
-    /// The index in `Plan::specs` of the scenario to simulate.
+/// Identifies a run within its plan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RunId {
+    /// The index in `Plan::specs` of the scenario that the run simulates.
     pub spec: u32,
     /// The number of the replication, from 0.
     pub replication: u32,
+}
+
+/// A run to execute, with estimates of its time and memory.
+#[derive(Clone, Copy, Debug)]
+pub struct Job {
+    /// The run to execute.
+    pub id: RunId,
     /// The estimated wall-clock time of the job on one thread, including the extra simulation if
     /// `has_baseline` is set. Longer jobs start first.
     pub cost_ns: u64,
@@ -57,12 +61,10 @@ pub struct Job {
 }
 
 impl Job {
-    /// Returns a job with the estimated time and memory of one run of `scenario`. The fields `spec`
-    /// and `replication` are 0, for the caller to fill in.
+    /// Returns a job with the estimated time and memory of the first run of `scenario`.
     pub fn estimate(scenario: &Scenario) -> Self {
         let mut job = Self {
-            spec: 0,
-            replication: 0,
+            id: RunId::default(),
             cost_ns: Self::estimate_simulation_ns(scenario) as u64,
             has_baseline: scenario.needs_baseline(),
             bytes: memory::estimate(scenario).total_bytes,
@@ -126,19 +128,6 @@ impl Job {
             ..self
         }
     }
-}
-
-/// Returns the time between two samples in `server_series.csv`, for a file that holds `runs` runs.
-///
-/// The time is the smallest multiple of the scenario's sample interval that limits the file to
-/// about a million rows.
-pub fn series_interval_ns(scenario: &Scenario, runs: u64) -> Nanos {
-    let engine = &scenario.engine;
-    let rows_per_sample = u64::from(scenario.server_count()).saturating_mul(runs);
-    let rows = rows_per_sample.saturating_mul(scenario.duration_ns / engine.sample_interval_ns);
-    engine
-        .sample_interval_ns
-        .saturating_mul(rows.div_ceil(MAX_SERVER_SERIES_ROWS).max(1))
 }
 
 #[cfg(test)]

@@ -1,8 +1,179 @@
-//! Identifies the runs, and estimates their cost.
+//! Turns points into a [`Plan`] of runs.
+//!
+//! - A **point** is one combination of axis values with one policy.
+//! - A **run spec** is the scenario that is simulated for a point. Points with identical inputs
+//!   share a run spec.
+//! - A **run** is one replication of a run spec: a simulation with its own random numbers.
+//!
+//! A plan does not know who asks for it. Each client, such as a sweep or `--why`, supplies its points
+//! and states its [`Needs`].
 
 pub mod identity;
 mod job;
+mod needs;
 pub mod periodic_work;
+mod point;
 mod run_size;
+mod shard;
 
-pub use self::job::{Job, series_interval_ns};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sim_core::config::Scenario;
+use sim_core::metrics::memory;
+
+pub use self::job::{Job, RunId};
+pub use self::needs::{Keep, Needs, OnFailure};
+pub use self::point::{PlannedPoint, count_replications};
+pub use self::shard::Shard;
+use crate::study::Study;
+use crate::study::load::{FileRecords, Loader};
+use crate::util::error::ConfigResult;
+
+/// The runs that some points need.
+#[derive(Clone)]
+pub struct Plan {
+    /// The points, in the order in which the client has supplied them.
+    pub points: Vec<PlannedPoint>,
+    /// The distinct scenarios to simulate, sorted by estimated run time with the longest first.
+    pub specs: Vec<RunSpec>,
+    /// How many times each scenario in `specs` is run, each time with different random numbers.
+    pub replications: u32,
+    /// What the client needs from the runs.
+    pub needs: Needs,
+    /// The loader that has resolved the scenarios. The runs open their traces through it.
+    pub loader: Loader,
+}
+
+/// One distinct scenario to simulate. Each replication of the scenario is a run, and points with
+/// identical scenarios share these runs.
+#[derive(Clone, Debug)]
+pub struct RunSpec {
+    /// A digest of everything that the results depend on, with a suffix for what the runs keep.
+    pub id: String,
+    /// The scenario to simulate, which is that of the first of `points`.
+    pub scenario: Arc<Scenario>,
+    /// The indices of the points that share these runs. Never empty.
+    pub points: Vec<usize>,
+    /// The work of one run.
+    pub job: Job,
+}
+
+impl RunSpec {
+    /// Creates a run spec without points. `digest` identifies `scenario`.
+    fn new(digest: &str, scenario: &Arc<Scenario>, needs: Needs) -> Self {
+        let mut job = Job::estimate(scenario);
+        if !needs.measures_downtime {
+            job = job.without_baseline();
+        }
+        if needs.keep != Keep::Metrics {
+            job.retained_bytes = memory::estimate(scenario).result_bytes;
+        }
+        job.server_series_ns = needs.keep.server_series_ns(scenario);
+
+        Self {
+            id: format!("{digest}{}", needs.keep.id_suffix(scenario)),
+            scenario: Arc::clone(scenario),
+            points: Vec::new(),
+            job,
+        }
+    }
+}
+
+impl Plan {
+    /// Plans `replications` runs for each of `points`, which `loader` has resolved.
+    ///
+    /// # Errors
+    /// Fails if a trace cannot be read, unless `records` already has its digest.
+    pub fn new(
+        points: Vec<PlannedPoint>,
+        replications: u32,
+        needs: Needs,
+        loader: Loader,
+        records: &mut FileRecords,
+    ) -> ConfigResult<Self> {
+        let mut spec_by_digest = BTreeMap::new();
+        for (index, point) in points.iter().enumerate() {
+            let scenario = point.scenario();
+            let trace = loader.digest_trace(scenario, records)?;
+            let spec = spec_by_digest
+                .entry(identity::scenario_id(scenario, trace.as_deref()))
+                .or_insert_with_key(|digest| RunSpec::new(digest, scenario, needs));
+            spec.points.push(index);
+        }
+
+        let mut specs: Vec<RunSpec> = spec_by_digest.into_values().collect();
+        specs.sort_by_key(|spec| (Reverse(spec.job.cost_ns), spec.points[0]));
+        Ok(Self {
+            points,
+            specs,
+            replications,
+            needs,
+            loader,
+        })
+    }
+
+    /// Plans one point for each policy of each of `studies`. Fails like [`Self::new`].
+    pub fn for_studies(
+        studies: Vec<Study>,
+        needs: Needs,
+        loader: Loader,
+        records: &mut FileRecords,
+    ) -> ConfigResult<Self> {
+        let mut points = Vec::new();
+        for study in studies {
+            let labels = study.policy_labels();
+            points.extend(PlannedPoint::for_policies(study, labels));
+        }
+        let replications = count_replications(&points);
+        Self::new(points, replications, needs, loader, records)
+    }
+
+    /// Returns the number of distinct runs. A run that several points share counts once.
+    pub fn run_count(&self) -> u64 {
+        self.specs.len() as u64 * u64::from(self.replications)
+    }
+
+    /// Returns all runs, with the longest first.
+    pub fn run_ids(&self) -> impl Iterator<Item = RunId> {
+        (0..self.specs.len() as u32).flat_map(|spec| {
+            (0..self.replications).map(move |replication| RunId { spec, replication })
+        })
+    }
+
+    /// Returns the run spec of a run.
+    pub fn spec(&self, id: RunId) -> &RunSpec {
+        &self.specs[id.spec as usize]
+    }
+
+    /// Returns the job that executes a run.
+    pub fn job(&self, id: RunId) -> Job {
+        Job {
+            id,
+            ..self.spec(id).job
+        }
+    }
+
+    /// Returns the first of the points that share `spec`, which stands for them in messages.
+    pub fn first_point(&self, spec: &RunSpec) -> &PlannedPoint {
+        &self.points[spec.points[0]]
+    }
+
+    /// Returns the key under which a run is saved.
+    pub fn run_key(&self, id: RunId) -> String {
+        format!("{}-{}", self.spec(id).id, id.replication)
+    }
+
+    /// Returns a function that finds the run for which a saved run with some key can be reused.
+    pub(crate) fn run_finder(&self) -> impl Fn(&str) -> Option<RunId> {
+        let ids = self.specs.iter().map(|spec| spec.id.as_str());
+        let spec_by_id: BTreeMap<&str, u32> = ids.zip(0..).collect();
+        move |key| {
+            let (saved_id, replication) = key.rsplit_once('-')?;
+            let spec = *spec_by_id.get(self.needs.keep.trim_id(saved_id))?;
+            let replication = replication.parse().ok()?;
+            (replication < self.replications).then_some(RunId { spec, replication })
+        }
+    }
+}

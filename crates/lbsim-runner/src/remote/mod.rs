@@ -14,13 +14,13 @@ use serde_json::Value;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, CustomPolicy};
 
-use crate::execute::{Executor, Progress, Task};
+use crate::execute::{Executor, Progress};
 use crate::plan::identity::ENGINE;
-use crate::store::journal::{Journal, parse_line};
-use crate::store::saved_runs::{RunId, Runs, StoredRun};
+use crate::plan::{Plan, RunId};
+use crate::store::StoredRun;
+use crate::store::journal::{Journal, Retention, parse_line};
 use crate::study::load::Loader;
-use crate::sweep::Inputs;
-use crate::sweep::plan::{Part, Plan};
+use crate::sweep::{Inputs, Part, Sweep};
 use crate::util::digest::file_digest;
 use crate::util::error::{StoreError, io_error};
 
@@ -42,17 +42,18 @@ pub struct Batch {
     runs: BTreeSet<String>,
 }
 
-/// Splits the runs `ids` of `plan` into batches. If there are enough runs, each of the `workers`
+/// Splits the runs `ids` of `sweep` into batches. If there are enough runs, each of the `workers`
 /// gets at least one batch.
-pub fn split(plan: &Plan, ids: &[RunId], workers: usize) -> Vec<Batch> {
+pub fn split(sweep: &Sweep, ids: &[RunId], workers: usize) -> Vec<Batch> {
+    let plan = &sweep.plan;
     let costs_ns: Vec<_> = ids.iter().map(|id| cost_ns(plan, *id)).collect();
     let ranges = group_by_cost(&costs_ns, workers).into_iter();
-    ranges.map(|range| Batch::new(plan, &ids[range])).collect()
+    ranges.map(|range| Batch::new(sweep, &ids[range])).collect()
 }
 
 /// Returns the estimated time of a run.
 fn cost_ns(plan: &Plan, id: RunId) -> u64 {
-    plan.specs[id.spec as usize].job.cost_ns
+    plan.spec(id).job.cost_ns
 }
 
 /// Returns the indices of the runs of each batch, given the cost of each run in descending order.
@@ -103,7 +104,7 @@ impl<'a> Receiver<'a> {
 
         let mut missing = BTreeMap::new();
         for &id in ids {
-            missing.insert(plan.specs[id.spec as usize].run_key(id.replication), id);
+            missing.insert(plan.run_key(id), id);
             progress.cost_ns.fetch_add(cost_ns(plan, id), Relaxed);
         }
         Self {
@@ -143,24 +144,24 @@ impl<'a> Receiver<'a> {
 }
 
 impl Batch {
-    fn new(plan: &Plan, ids: &[RunId]) -> Self {
+    fn new(sweep: &Sweep, ids: &[RunId]) -> Self {
+        let plan = &sweep.plan;
         let mut batch = Self {
             engine: ENGINE.to_owned(),
-            inputs: plan.inputs.clone(),
+            inputs: sweep.inputs.clone(),
             part: Part {
+                combinations: BTreeSet::new(),
                 points: plan.points.len(),
                 replications: plan.replications,
-                ..Part::default()
             },
             traces: BTreeMap::new(),
             runs: BTreeSet::new(),
         };
 
-        for id in ids {
-            let spec = &plan.specs[id.spec as usize];
-            let key = spec.run_key(id.replication);
-            batch.runs.insert(key);
-            let combination = plan.points[spec.point].combination;
+        for &id in ids {
+            let spec = plan.spec(id);
+            batch.runs.insert(plan.run_key(id));
+            let combination = plan.first_point(spec).combination;
             batch.part.combinations.insert(combination);
             if let Arrivals::Trace(trace) = &spec.scenario.workload.arrivals
                 && let Ok(path) = plan.loader.locate(&trace.file)
@@ -193,7 +194,7 @@ impl Batch {
     ///
     /// # Errors
     /// Fails if a trace or the build of lbsim differs from the one with which the batch was made,
-    /// and in the same cases as [`Task::run`].
+    /// and in the same cases as [`Executor::run`].
     pub fn execute(
         self,
         custom: &[CustomPolicy],
@@ -207,29 +208,27 @@ impl Batch {
         let locate = move |name: &str| Ok(traces.get(name).cloned().unwrap_or_default());
         let loader = Loader::new(Path::new(""), custom).restricted(locate);
         let other_build = || StoreError::Refused(version_error(&self.engine));
-        let plan = Plan::for_part(self.inputs, loader, self.part).map_err(|_| other_build())?;
+        let plan = self
+            .part
+            .plan(self.inputs, loader)
+            .ok_or_else(other_build)?;
 
-        let mut ids = Runs::default().missing(&plan);
-        ids.retain(|id| {
-            let key = plan.specs[id.spec as usize].run_key(id.replication);
-            self.runs.contains(&key)
-        });
+        let mut ids: Vec<RunId> = plan.run_ids().collect();
+        ids.retain(|id| self.runs.contains(&plan.run_key(*id)));
         if ids.len() != self.runs.len() {
             return Err(other_build());
         }
 
-        let task = Task {
-            results_dir: Some(directory),
-            ..Task::new(&plan, executor)
-        };
-        task.run_missing(Runs::default(), ids).map(drop)
+        let journal = Journal::create(directory, Retention::Permanent)?;
+        executor.run(&plan, ids, |id, run| journal.save(&plan, id, run))?;
+        journal.flush()
     }
 
     /// Fails unless each trace has the content from which the keys of the runs were computed.
     fn check_traces(&self) -> Result<(), StoreError> {
         for (name, path) in &self.traces {
             let digest = file_digest(path).map_err(io_error("read", path))?;
-            if self.inputs.traces.get(name) != Some(&digest) {
+            if self.inputs.records.traces.get(name) != Some(&digest) {
                 let error = UserError::new("the worker's copy differs from the sweep's file");
                 return Err(StoreError::Refused(error.in_file(name)));
             }

@@ -17,9 +17,13 @@ use sim_core::metrics::{METRICS, Metric, MetricId, declared_metrics};
 use sim_core::util::format::unique;
 
 pub use self::point::Point;
-use crate::execute::Run;
-use crate::sweep::Inputs;
-use crate::sweep::league::{FLEET, LeagueEntry};
+use crate::execute::{Executor, Run, Runs};
+use crate::plan::Plan;
+use crate::study::load::{FileRecords, Loader};
+use crate::study::{POLICY, Study};
+use crate::sweep::league::FLEET;
+use crate::sweep::{Inputs, Sweep, SweepKind};
+use crate::util::error::StoreError;
 
 /// The results of a scenario or a sweep.
 #[derive(Clone, Debug, Default)]
@@ -39,15 +43,39 @@ pub struct Results {
     pub metrics: Vec<&'static Metric>,
     /// Additional metrics to show in tables and JSON, such as those requested with `--metric`.
     pub extra_metrics: Vec<&'static Metric>,
-    /// The policies and settings that the user chose for `lbsim sweep fleets`. `None` for any other
-    /// scenario or sweep.
-    pub league_entry: Option<LeagueEntry>,
-    /// Whether the results come from several scenarios, as in a sweep over fleet sizes or in
-    /// `lbsim sweep fleets`. False if the points differ only in their policy.
-    pub is_grid: bool,
+    /// What the points compare.
+    pub kind: SweepKind,
     /// One point for each policy and each combination of axis values. Points that differ only in
     /// their policy are adjacent.
     pub points: Vec<Point>,
+}
+
+/// Simulates all runs of `study` without saving them. Returns `None` if the executor was stopped.
+///
+/// # Errors
+/// Fails if the scenario replays a trace, or if a run fails.
+pub fn simulate(study: Study, executor: &Executor) -> Result<Option<Results>, StoreError> {
+    let loader = Loader::default().restricted(|_| Err("no files".into()));
+    let needs = SweepKind::Scenario.needs();
+    let plan = Plan::for_studies(vec![study], needs, loader, &mut FileRecords::default());
+    let plan = plan.map_err(|_| StoreError::Refused("it has a trace".into()))?;
+
+    let runs = executor.run_all(&plan)?;
+    Ok(runs.map(|runs| Results {
+        points: Point::collect(&plan, &runs),
+        ..Results::default()
+    }))
+}
+
+impl Sweep {
+    /// Simulates all runs without saving them. Returns `None` if the executor was stopped.
+    ///
+    /// # Errors
+    /// Fails like [`Executor::run_all`].
+    pub fn simulate(&self, executor: &Executor) -> Result<Option<Results>, StoreError> {
+        let runs = executor.run_all(&self.plan)?;
+        Ok(runs.map(|runs| Results::new(self, &runs)))
+    }
 }
 
 /// Removes duplicates from `metrics`, keeping the first metric of each name.
@@ -57,16 +85,33 @@ pub fn distinct(metrics: impl Iterator<Item = &'static Metric>) -> Vec<&'static 
 }
 
 impl Results {
-    /// Returns whether the results come from `lbsim sweep fleets`, which ranks policies on
-    /// generated fleets.
-    pub const fn is_league(&self) -> bool {
-        self.league_entry.is_some()
+    /// Assembles the results of all points of `sweep`. Runs that have not finished are omitted.
+    pub fn new(sweep: &Sweep, runs: &Runs) -> Self {
+        let file = &sweep.file;
+        let axes = file.shown_keys().filter(|axis| axis.key != POLICY);
+        Self {
+            name: file.name.clone(),
+            inputs: sweep.inputs.clone(),
+            axes: axes.map(|axis| axis.key.clone()).collect(),
+            zips: file.zips(),
+            metrics: file.metrics.iter().map(|(metric, _)| *metric).collect(),
+            extra_metrics: Vec::new(),
+            kind: sweep.kind.clone(),
+            points: Point::collect(&sweep.plan, runs),
+        }
+    }
+
+    /// Returns the points of `sweep` without any runs, to describe the sweep before it is simulated.
+    pub fn planned(sweep: &Sweep) -> Self {
+        Self::new(sweep, &Runs::default())
     }
 
     /// Returns the score of each policy in each generated fleet, or `None` if the results do not
     /// come from `lbsim sweep fleets`.
     pub fn league(&self) -> Option<League> {
-        self.league_entry.as_ref()?;
+        let SweepKind::League(_) = self.kind else {
+            return None;
+        };
         let axis = self.axes.iter().position(|key| key == FLEET)?;
         let mut league = League::default();
         for point in &self.points {

@@ -1,5 +1,6 @@
 //! The runs of one point, and the estimates and verdicts that follow from them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use lbsim_fleets::score::PolicyScore;
@@ -16,7 +17,8 @@ use sim_core::util::statistics::{CONFIDENCE, Interval, PairedDifference, mean_in
 use sim_core::util::time::Nanos;
 
 use super::censor::{Censor, Reading};
-use crate::execute::Run;
+use crate::execute::{Run, Runs};
+use crate::plan::{Plan, RunId};
 use crate::study::Study;
 use crate::study::audit::SettingsAudit;
 
@@ -66,6 +68,34 @@ impl Point {
             audit: Arc::default(),
             runs: Vec::new(),
         }
+    }
+
+    /// Combines each point of `plan` with its finished runs.
+    pub fn collect(plan: &Plan, runs: &Runs) -> Vec<Self> {
+        let mut point_by_index = BTreeMap::new();
+        for (number, spec) in (0..).zip(&plan.specs) {
+            let ids = (0..plan.replications).map(|replication| RunId {
+                spec: number,
+                replication,
+            });
+            let finished = ids.filter_map(|id| runs.finished.get(&id));
+
+            for &index in &spec.points {
+                let planned = &plan.points[index];
+                let axis_values = planned.axis_values.iter().map(|(_, value)| value);
+                let point = Self {
+                    study: Arc::clone(&planned.study),
+                    scenario: Arc::clone(&spec.scenario),
+                    policy: planned.label.clone(),
+                    axis_values: axis_values.cloned().collect(),
+                    baseline: planned.baseline,
+                    audit: Arc::clone(&planned.audit),
+                    runs: finished.clone().cloned().collect(),
+                };
+                point_by_index.insert(index, point);
+            }
+        }
+        point_by_index.into_values().collect()
     }
 
     /// Returns the metrics of the runs that did not fail.

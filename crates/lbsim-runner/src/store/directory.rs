@@ -13,17 +13,18 @@ use serde::Serialize;
 use serde_json::Value;
 use sim_core::UserError;
 
-use super::journal::{self, Retention};
+use super::journal::{self, Journal, Retention};
 use super::manifest::{
     InitialManifest, MANIFEST, Manifest, TOOL, has_inputs, manifest_files, manifest_inputs,
     read_manifest, write_manifest,
 };
-use super::saved_runs::Runs;
+use super::saved_runs::SavedRuns;
 use super::tables;
+use crate::execute::{Executor, Runs};
 use crate::plan::identity::{COMMIT, ENGINE};
+use crate::plan::{Plan, RunId, Shard};
 use crate::results::Results;
-use crate::sweep::Inputs;
-use crate::sweep::plan::Plan;
+use crate::sweep::{Inputs, Sweep};
 use crate::util::disk::{self, is_temporary, remove_abandoned, write_atomically};
 use crate::util::error::{StoreError, io_error};
 use crate::util::files;
@@ -31,12 +32,30 @@ use crate::util::files;
 /// How a command uses a results directory.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Access {
-    /// Whether the command runs only a part of a sweep, with `--shard`. Shards only add journal
-    /// files, so several shards can use the directory at the same time.
-    pub is_shard: bool,
+    /// The runs that the command executes. With `--shard`, it only adds a journal file, so several
+    /// shards can use the directory at the same time.
+    pub shard: Shard,
     /// Whether lbsim chose the directory because `--out` was not given. lbsim then refuses to
     /// overwrite results that come from a different scenario or sweep file.
     pub is_default: bool,
+}
+
+impl Access {
+    fn is_shard(self) -> bool {
+        self.shard != Shard::ALL
+    }
+}
+
+/// A results directory that has been checked and locked for one sweep. The lock lasts until this
+/// value is dropped.
+pub struct ResultsDir {
+    path: PathBuf,
+    shard: Shard,
+    retention: Retention,
+    /// The journal files that [`Self::resume`] had no use for, and that [`Self::write`] removes.
+    stale_journals: Vec<PathBuf>,
+    reused_runs: u64,
+    _lock: Lock,
 }
 
 /// A lock on a results directory. Other commands must wait until the lock is dropped or the process
@@ -72,79 +91,206 @@ impl Lock {
     }
 }
 
-/// Creates and locks the results directory for a plan, or checks that an existing directory can be
-/// reused. If another command is using the directory, calls `on_wait` and waits.
-///
-/// # Errors
-/// Fails if the directory cannot be read or written, contains files that lbsim did not write, or
-/// has a symbolic link in place of its subdirectory `journal`. Fails if two columns of the plan's
-/// tables would have the same name.
-///
-/// Also fails if the directory holds unrelated results. Results are unrelated in these cases:
-///
-/// - The old and the new sweep file differ in their key `name`, or only one of the two commands has
-///   a sweep file with a `name`.
-/// - `--out` was not given, and the results come from a different scenario or sweep file.
-/// - This command runs a shard, and the results come from a different file or different options.
-pub fn open(
-    directory: &Path,
-    plan: &Plan,
-    access: Access,
-    on_wait: impl FnOnce(),
-) -> Result<Lock, StoreError> {
-    let refuse = |problem: &str| {
-        let directory = directory.display();
-        Err(StoreError::Refused(
-            UserError::new(format!("`{directory}` {problem}"))
-                .with_file(directory)
-                .with_help("choose another directory with --out, or remove it"),
-        ))
-    };
-
-    tables::names::check_distinct(&Runs::default().results(plan)).map_err(StoreError::Refused)?;
-    if directory.exists() && !directory.is_dir() {
-        return refuse("is not a directory");
-    }
-    fs::create_dir_all(directory).map_err(io_error("create", directory))?;
-    let lock = Lock::acquire(directory, access.is_shard, on_wait);
-
-    let entries = disk::list(directory)?;
-    let journals = journal::list(directory)?;
-    // Read the manifest only after listing the files. Another shard may be filling the directory
-    // right now, and it writes the manifest first. In this order, we never see that shard's files
-    // without its manifest, which would make them look like files that lbsim did not write.
-    let previous = read_manifest(directory);
-    let problem = match manifest_inputs(&previous) {
-        Some(saved) => find_conflict(&saved, &plan.inputs, access),
-        None if has_foreign_files(&entries, &journals) => {
-            Some("contains files that lbsim did not write")
-        }
-        None => None,
-    };
-    if let Some(problem) = problem {
-        return refuse(problem);
-    }
-
-    // A sweep may reuse the runs of `lbsim run`, which must then last as long as its own runs.
-    if plan.retention == Retention::Permanent {
-        for path in &journals {
-            journal::make_permanent(path)?;
-        }
-    }
-
-    // A shard or an interrupted command writes no final manifest. Record new inputs now, so that
-    // `read` cannot return the results of earlier inputs.
-    if previous["engine"] != ENGINE || !has_inputs(&previous, &plan.inputs) {
-        let initial = InitialManifest {
-            tool: TOOL,
-            engine: ENGINE,
-            inputs: &plan.inputs,
-            is_shard: access.is_shard,
-            files: manifest_files(&previous),
+impl ResultsDir {
+    /// Creates and locks the results directory for a sweep, or checks that an existing directory can be
+    /// reused. If another command is using the directory, calls `on_wait` and waits.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be read or written, contains files that lbsim did not write, or
+    /// has a symbolic link in place of its subdirectory `journal`. Fails if two columns of the sweep's
+    /// tables would have the same name.
+    ///
+    /// Also fails if the directory holds unrelated results. Results are unrelated in these cases:
+    ///
+    /// - The old and the new sweep file differ in their key `name`, or only one of the two commands has
+    ///   a sweep file with a `name`.
+    /// - `--out` was not given, and the results come from a different scenario or sweep file.
+    /// - This command runs a shard, and the results come from a different file or different options.
+    pub fn open(
+        directory: &Path,
+        sweep: &Sweep,
+        access: Access,
+        on_wait: impl FnOnce(),
+    ) -> Result<Self, StoreError> {
+        let refuse = |problem: &str| {
+            let directory = directory.display();
+            Err(StoreError::Refused(
+                UserError::new(format!("`{directory}` {problem}"))
+                    .with_file(directory)
+                    .with_help("choose another directory with --out, or remove it"),
+            ))
         };
-        write_manifest(directory, &initial)?;
+
+        tables::names::check_distinct(&Results::planned(sweep)).map_err(StoreError::Refused)?;
+        if directory.exists() && !directory.is_dir() {
+            return refuse("is not a directory");
+        }
+        fs::create_dir_all(directory).map_err(io_error("create", directory))?;
+        let lock = Lock::acquire(directory, access.is_shard(), on_wait);
+
+        let entries = disk::list(directory)?;
+        let journals = journal::list(directory)?;
+        // Read the manifest only after listing the files. Another shard may be filling the directory
+        // right now, and it writes the manifest first. In this order, we never see that shard's files
+        // without its manifest, which would make them look like files that lbsim did not write.
+        let previous = read_manifest(directory);
+        let problem = match manifest_inputs(&previous) {
+            Some(saved) => find_conflict(&saved, &sweep.inputs, access),
+            None if has_foreign_files(&entries, &journals) => {
+                Some("contains files that lbsim did not write")
+            }
+            None => None,
+        };
+        if let Some(problem) = problem {
+            return refuse(problem);
+        }
+
+        // A sweep may reuse the runs of `lbsim run`, which must then last as long as its own runs.
+        let retention = Retention::for_verb(sweep.inputs.verb);
+        if retention == Retention::Permanent {
+            for path in &journals {
+                journal::make_permanent(path)?;
+            }
+        }
+
+        // A shard or an interrupted command writes no final manifest. Record new inputs now, so that
+        // `read` cannot return the results of earlier inputs.
+        if previous["engine"] != ENGINE || !has_inputs(&previous, &sweep.inputs) {
+            let initial = InitialManifest {
+                tool: TOOL,
+                engine: ENGINE,
+                inputs: &sweep.inputs,
+                is_shard: access.is_shard(),
+                files: manifest_files(&previous),
+            };
+            write_manifest(directory, &initial)?;
+        }
+        Ok(Self {
+            path: directory.to_owned(),
+            shard: access.shard,
+            retention,
+            stale_journals: Vec::new(),
+            reused_runs: 0,
+            _lock: lock,
+        })
     }
-    Ok(lock)
+
+    /// Returns the path of the directory, as the user gave it.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns how many runs [`Self::resume`] did not simulate, because a journal had their result.
+    pub const fn reused_runs(&self) -> u64 {
+        self.reused_runs
+    }
+
+    /// Creates a journal file for this process.
+    ///
+    /// # Errors
+    /// Fails like [`Journal::create`].
+    pub fn create_journal(&self) -> Result<Journal, StoreError> {
+        Journal::create(&self.path, self.retention)
+    }
+
+    /// Returns the runs of the shard that have no successful result yet, with the longest first.
+    ///
+    /// # Errors
+    /// Fails like [`SavedRuns::read`].
+    pub fn find_missing(&self, plan: &Plan) -> Result<Vec<RunId>, StoreError> {
+        Ok(self.read_successful(plan)?.1)
+    }
+
+    /// Executes the runs of the shard that have no successful result yet, and saves each immediately.
+    /// Returns all runs of the shard, or `None` if the executor was stopped.
+    ///
+    /// # Errors
+    /// Fails if a journal cannot be read or written, and like [`Executor::run_all`].
+    pub fn resume(&mut self, plan: &Plan, executor: &Executor) -> Result<Option<Runs>, StoreError> {
+        executor.check_details_fit(plan)?;
+
+        let (mut saved, missing) = self.read_successful(plan)?;
+        self.stale_journals = saved.stale_journals;
+        self.reused_runs = saved.runs.finished.len() as u64;
+        executor.progress.add_reused(self.reused_runs);
+        if missing.is_empty() {
+            return Ok(Some(saved.runs));
+        }
+
+        // Create the journal first, so that an unwritable directory fails before any simulation.
+        let journal = self.create_journal()?;
+        let executed = executor.run(plan, missing, |id, run| journal.save(plan, id, run))?;
+        journal.flush()?;
+
+        let Some(executed) = executed else {
+            return Ok(None);
+        };
+        saved.runs.finished.extend(executed.finished);
+        Ok(Some(saved.runs))
+    }
+
+    /// Returns the saved runs of the shard that have succeeded, and the IDs of its other runs.
+    fn read_successful(&self, plan: &Plan) -> Result<(SavedRuns, Vec<RunId>), StoreError> {
+        let mut saved = SavedRuns::read(plan, &[&self.path], self.shard)?;
+        saved.runs.finished.retain(|_, run| run.outcome.is_ok());
+        let mut missing = saved.runs.missing(plan);
+        missing.retain(|id| self.shard.contains(plan, *id));
+        Ok((saved, missing))
+    }
+
+    /// Writes all tables and the manifest, and removes files that are left over from earlier commands.
+    ///
+    /// `reports` holds the name and the content of each additional file to write. The fields of `extra`
+    /// are added to the manifest.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be written, or if the directory cannot be synced to disk.
+    pub fn write(
+        &self,
+        results: &Results,
+        runs: &Runs,
+        reports: &[(&str, Vec<u8>)],
+        extra: impl Serialize,
+    ) -> Result<(), StoreError> {
+        let directory = self.path();
+        let previous = read_manifest(directory);
+
+        let mut files = write_tables(directory, results)?;
+        write_reports(directory, reports)?;
+        files.extend(reports.iter().map(|(name, _)| (*name).to_owned()));
+        files.push(MANIFEST.to_owned());
+
+        let manifest = Manifest {
+            tool: TOOL,
+            version: env!("CARGO_PKG_VERSION"),
+            engine: ENGINE,
+            commit: COMMIT,
+            name: &results.name,
+            policies: results.policies(),
+            axes: &results.axes,
+            metrics: results
+                .extra_metrics
+                .iter()
+                .map(|metric| metric.name)
+                .collect(),
+            seed: results.points.first().map(|point| point.scenario.seed),
+            points: results.points.len(),
+            replications: results.points.iter().map(|point| point.runs.len()).max(),
+            runs: runs.finished.len(),
+            failed: results.failed_runs(),
+            inputs: &results.inputs,
+            files: &files,
+            extra,
+        };
+        write_manifest(directory, &manifest)?;
+
+        remove_other_files(directory, &previous, &files);
+        remove_abandoned(self.stale_journals.iter());
+        let entries = disk::list(directory).unwrap_or_default();
+        remove_abandoned(entries.iter().filter(|path| is_temporary(path)));
+
+        disk::sync(directory).map_err(io_error("flush", directory))
+    }
 }
 
 /// Returns whether the `entries` of a directory without a valid manifest come from another program.
@@ -160,7 +306,7 @@ fn find_conflict(saved: &Inputs, new: &Inputs, access: Access) -> Option<&'stati
     if access.is_default && saved.source != new.source {
         return Some("contains the results of another file");
     }
-    if access.is_shard && !is_same_sweep(saved, new) {
+    if access.is_shard() && !is_same_sweep(saved, new) {
         return Some("contains the results of another sweep");
     }
 
@@ -177,59 +323,6 @@ fn find_conflict(saved: &Inputs, new: &Inputs, access: Access) -> Option<&'stati
 fn is_same_sweep(a: &Inputs, b: &Inputs) -> bool {
     let is_same_text = a.sweep == b.sweep && a.scenario == b.scenario;
     a.changes == b.changes && (a.source == b.source || is_same_text)
-}
-
-/// Writes all tables and the manifest, and removes files that are left over from earlier commands.
-///
-/// `reports` holds the name and the content of each additional file to write. The fields of `extra`
-/// are added to the manifest.
-///
-/// # Errors
-/// Fails if a file cannot be written, or if the directory cannot be synced to disk.
-pub fn write(
-    directory: &Path,
-    results: &Results,
-    runs: &Runs,
-    reports: &[(&str, Vec<u8>)],
-    extra: impl Serialize,
-) -> Result<(), StoreError> {
-    let previous = read_manifest(directory);
-
-    let mut files = write_tables(directory, results)?;
-    write_reports(directory, reports)?;
-    files.extend(reports.iter().map(|(name, _)| (*name).to_owned()));
-    files.push(MANIFEST.to_owned());
-
-    let manifest = Manifest {
-        tool: TOOL,
-        version: env!("CARGO_PKG_VERSION"),
-        engine: ENGINE,
-        commit: COMMIT,
-        name: &results.name,
-        policies: results.policies(),
-        axes: &results.axes,
-        metrics: results
-            .extra_metrics
-            .iter()
-            .map(|metric| metric.name)
-            .collect(),
-        seed: results.points.first().map(|point| point.scenario.seed),
-        points: results.points.len(),
-        replications: results.points.iter().map(|point| point.runs.len()).max(),
-        runs: runs.finished.len(),
-        failed: results.failed_runs(),
-        inputs: &results.inputs,
-        files: &files,
-        extra,
-    };
-    write_manifest(directory, &manifest)?;
-
-    remove_other_files(directory, &previous, &files);
-    remove_abandoned(runs.stale_journals.iter());
-    let entries = disk::list(directory).unwrap_or_default();
-    remove_abandoned(entries.iter().filter(|path| is_temporary(path)));
-
-    disk::sync(directory).map_err(io_error("flush", directory))
 }
 
 /// Writes the tables of `results` unless `directory` already has them, and removes the files of earlier
@@ -286,9 +379,10 @@ mod tests {
     use std::thread;
 
     use super::*;
+    use crate::fixtures;
 
     const SHARD: Access = Access {
-        is_shard: true,
+        shard: Shard { index: 0, count: 2 },
         is_default: false,
     };
 
@@ -296,7 +390,7 @@ mod tests {
     #[cfg_attr(not(unix), ignore = "needs Unix")]
     fn only_shards_share_a_directory() {
         let directory = tempfile::tempdir().expect("a folder");
-        let plan = Plan::default();
+        let sweep = fixtures::sweep();
         let whole = Access::default();
         for (first, second, waits) in [
             (SHARD, SHARD, false),
@@ -304,8 +398,9 @@ mod tests {
             (whole, SHARD, true),
             (whole, whole, true),
         ] {
-            let mut held = Some(open(directory.path(), &plan, first, || {}).expect("ours"));
-            drop(open(directory.path(), &plan, second, || held = None).expect("ours"));
+            let mut held =
+                Some(ResultsDir::open(directory.path(), &sweep, first, || {}).expect("ours"));
+            drop(ResultsDir::open(directory.path(), &sweep, second, || held = None).expect("ours"));
             assert_eq!(held.is_none(), waits, "{first:?}, {second:?}");
         }
     }
@@ -316,7 +411,7 @@ mod tests {
     fn many_threads_can_open_a_new_directory_concurrently() {
         const OPENERS: usize = 8;
         let parent = tempfile::tempdir().expect("a folder");
-        let plan = Plan::default();
+        let sweep = fixtures::sweep();
         let start = Barrier::new(OPENERS);
         thread::scope(|scope| {
             for _ in 0..OPENERS {
@@ -324,7 +419,7 @@ mod tests {
                     for round in 0..100 {
                         start.wait();
                         let directory = parent.path().join(round.to_string());
-                        drop(open(&directory, &plan, SHARD, || {}).expect("ours"));
+                        drop(ResultsDir::open(&directory, &sweep, SHARD, || {}).expect("ours"));
                     }
                 });
             }

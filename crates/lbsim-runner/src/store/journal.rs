@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use sim_core::UserError;
 
+use crate::sweep::Verb;
 use crate::util::digest::digest;
 use crate::util::disk::{self, temp_file_builder};
 use crate::util::error::{StoreError, io_error};
@@ -40,6 +41,14 @@ pub enum Retention {
 }
 
 impl Retention {
+    /// Returns how long the journal of a command is kept.
+    pub(crate) const fn for_verb(verb: Verb) -> Self {
+        match verb {
+            Verb::Run => Self::WhileReused,
+            Verb::Sweep => Self::Permanent,
+        }
+    }
+
     /// Returns the retention of the journal file at `path`.
     pub(crate) fn of(path: &Path) -> Self {
         let name = path.file_name().unwrap_or_default().to_string_lossy();

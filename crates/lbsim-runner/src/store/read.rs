@@ -9,11 +9,12 @@ use sim_core::metrics::metric;
 use sim_core::util::format::{group_digits, pluralize};
 
 use super::manifest::{TOOL, has_inputs, manifest_inputs, read_manifest};
-use super::saved_runs::{Runs, describe_other_engines};
+use super::saved_runs::{SavedRuns, describe_other_engines};
+use crate::plan::Shard;
 use crate::plan::identity::ENGINE;
 use crate::results::Results;
 use crate::study::load::Loader;
-use crate::sweep::plan::{Plan, PlanErrors};
+use crate::sweep::{Sweep, SweepErrors};
 use crate::util::error::StoreError;
 
 /// Reads the results of one scenario or sweep, whose runs may be spread over several directories.
@@ -71,15 +72,16 @@ fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Result
     }
 
     let loader = Loader::new(Path::new(""), custom);
-    let plan = Plan::new(inputs, loader).map_err(|PlanErrors { errors, .. }| {
+    let sweep = Sweep::new(inputs, loader).map_err(|SweepErrors { errors, .. }| {
         let error = errors.first().map(ToString::to_string).unwrap_or_default();
         refused(&format!(
             "was written by an incompatible build of lbsim: {error}"
         ))
     })?;
 
-    let runs = Runs::read(&plan, directories, |_| true)?;
-    let missing = runs.missing(&plan).len() as u64;
+    let plan = &sweep.plan;
+    let runs = SavedRuns::read(plan, directories, Shard::ALL)?.runs;
+    let missing = runs.missing(plan).len() as u64;
     if missing > 0 {
         let total = pluralize(plan.run_count(), "run");
         let is_shard = |directory: &&Path| read_manifest(directory)["is_shard"] == true;
@@ -103,6 +105,6 @@ fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Result
     let metric_names = Vec::<&str>::deserialize(&manifest["metrics"]).unwrap_or_default();
     Ok(Results {
         extra_metrics: metric_names.into_iter().filter_map(metric).collect(),
-        ..runs.results(&plan)
+        ..Results::new(&sweep, &runs)
     })
 }

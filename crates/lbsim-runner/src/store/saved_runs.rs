@@ -1,4 +1,4 @@
-//! Collects the finished runs of a plan, from this process and from journals.
+//! Saves finished runs as the entries of a journal, and finds the runs of a plan in journals.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,48 +14,19 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::model::incident::{IncidentResult, Timeline};
 use sim_core::util::format::pluralize;
 
-use crate::execute::{Cost, Run};
+use super::journal::{Journal, Retention, list, read, read_first_value};
+use crate::execute::{Cost, Run, Runs};
 use crate::plan::identity::ENGINE;
-use crate::results::{Point, Results};
-use crate::store::journal::{Retention, list, read, read_first_value};
-use crate::study::POLICY;
-use crate::sweep::grid::PlannedPoint;
-use crate::sweep::plan::{DETAILS_SEPARATOR, Plan};
+use crate::plan::{Keep, Plan, RunId, Shard};
 use crate::util::error::StoreError;
 
-/// Identifies a run within its plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RunId {
-    /// The index in `Plan::specs` of the scenario that the run simulates.
-    pub spec: u32,
-    /// The number of the replication, from 0.
-    pub replication: u32,
-}
-
-/// The runs of a plan that have finished so far.
-#[derive(Clone, Debug, Default)]
-pub struct Runs {
-    /// The finished runs, including those that ended with an error.
-    pub finished: BTreeMap<RunId, Run>,
-    /// The number of runs that were not simulated again, because a journal had their result.
-    pub reused: u64,
-    /// Whether a stop request ended the work before all runs had finished.
-    pub is_stopped: bool,
-    /// The journal files that can be removed: they are not permanent, and none of their runs was
-    /// reused.
+/// The runs of a plan that earlier commands have saved.
+#[derive(Debug, Default)]
+pub struct SavedRuns {
+    /// The runs, including those that ended with an error.
+    pub runs: Runs,
+    /// The journal files that can be removed: they are not permanent, and hold none of `runs`.
     pub stale_journals: Vec<PathBuf>,
-}
-
-/// A run that ended with an error.
-#[derive(Clone, Copy, Debug)]
-pub struct FailedRun<'a> {
-    /// The point to which the run belongs. If several points share the run, this is the first of
-    /// them.
-    pub point: &'a PlannedPoint,
-    /// The number of the replication, from 0.
-    pub replication: u32,
-    /// The error message.
-    pub error: &'a str,
 }
 
 /// A finished run, in the form in which it is saved to a journal file.
@@ -71,74 +42,37 @@ pub(crate) struct StoredRun {
     timeline: Option<Timeline>,
 }
 
-impl RunId {
-    /// Returns the run that the key of a journal entry names, or `None` if `plan` does not include
-    /// that run. `spec_indices` maps the ID of each spec to its index in `Plan::specs`.
-    fn from_key(key: &str, plan: &Plan, spec_indices: &BTreeMap<&str, u32>) -> Option<Self> {
-        let (saved_id, replication) = key.rsplit_once('-')?;
-
-        // A plan can reuse a run that was saved with more details than the plan needs.
-        let spec_id = match saved_id.find(DETAILS_SEPARATOR) {
-            Some(separator) if !plan.keeps_details() => &saved_id[..separator],
-            Some(separator) if !plan.inputs.details => &saved_id[..=separator],
-            _ => saved_id,
-        };
-
-        Some(Self {
-            spec: *spec_indices.get(spec_id)?,
-            replication: replication
-                .parse()
-                .ok()
-                .filter(|number| *number < plan.replications)?,
-        })
-    }
-
-    /// Returns the IDs of all replications of the scenario `plan.specs[spec]`.
-    pub(crate) fn of_spec(plan: &Plan, spec: u32) -> impl Iterator<Item = Self> {
-        (0..plan.replications).map(move |replication| Self { spec, replication })
-    }
-}
-
-impl Runs {
-    /// Loads the saved runs of `plan` from the journals in `directories`. Skips the runs for which
-    /// `is_wanted` returns false. Also skips malformed runs, so that they are executed again.
+impl SavedRuns {
+    /// Loads the saved runs of a shard of `plan` from the journals in `directories`. Skips malformed
+    /// runs, so that they are executed again.
     ///
     /// # Errors
     /// Fails if a journal cannot be read, or if two journals have different results for the same
     /// run.
-    pub fn read(
-        plan: &Plan,
-        directories: &[&Path],
-        is_wanted: impl Fn(RunId) -> bool,
-    ) -> Result<Self, StoreError> {
-        let spec_indices: BTreeMap<&str, u32> = plan
-            .specs
-            .iter()
-            .map(|spec| spec.id.as_str())
-            .zip(0..)
-            .collect();
+    pub fn read(plan: &Plan, directories: &[&Path], shard: Shard) -> Result<Self, StoreError> {
+        let find_run = plan.run_finder();
 
-        let mut runs = Self::default();
+        let mut saved = Self::default();
         // The callback of `read` cannot fail, so it saves a conflict for later.
         let mut conflict = None;
         for directory in directories {
             for path in list(directory)? {
-                let count_before = runs.finished.len();
+                let count_before = saved.runs.finished.len();
                 read(&path, |key, value| {
-                    if let Some(id) = RunId::from_key(key, plan, &spec_indices)
-                        && is_wanted(id)
+                    if let Some(id) = find_run(key)
+                        && shard.contains(plan, id)
                         && let Some(run) = StoredRun::decode(value, plan, id)
                     {
-                        let is_consistent = runs.add(id, run);
+                        let is_consistent = saved.add(id, run);
                         if !is_consistent {
                             conflict = Some((key.to_owned(), path.clone()));
                         }
                     }
                 })?;
 
-                let is_unused = runs.finished.len() == count_before;
+                let is_unused = saved.runs.finished.len() == count_before;
                 if is_unused && Retention::of(&path) == Retention::WhileReused {
-                    runs.stale_journals.push(path);
+                    saved.stale_journals.push(path);
                 }
             }
         }
@@ -146,90 +80,27 @@ impl Runs {
         if let Some((key, path)) = conflict {
             return Err(StoreError::Refused(conflict_error(&key, &path)));
         }
-
-        runs.reused = runs.finished.len() as u64;
-        Ok(runs)
+        Ok(saved)
     }
 
     /// Adds a saved run, unless a successful result of the same run is already known. Returns false
     /// if both results are successful but differ.
     fn add(&mut self, id: RunId, run: Run) -> bool {
-        if let Some(known) = self.finished.get(&id)
+        if let Some(known) = self.runs.finished.get(&id)
             && known.outcome.is_ok()
         {
             return run.outcome.is_err() || known.outcome == run.outcome;
         }
 
-        self.finished.insert(id, run);
+        self.runs.finished.insert(id, run);
         true
     }
+}
 
-    /// Assembles the results of all points. Runs that have not finished are omitted.
-    pub fn results(&self, plan: &Plan) -> Results {
-        let file = &plan.file;
-        let axes = file
-            .shown_keys()
-            .filter(|axis| axis.key != POLICY)
-            .map(|axis| axis.key.clone())
-            .collect();
-        let points = plan
-            .points
-            .iter()
-            .map(|point| self.collect_point(plan, point))
-            .collect();
-
-        Results {
-            name: file.name.clone(),
-            inputs: plan.inputs.clone(),
-            axes,
-            zips: file.zips(),
-            metrics: file.metrics.iter().map(|(metric, _)| *metric).collect(),
-            extra_metrics: Vec::new(),
-            league_entry: plan.league_entry.clone(),
-            is_grid: plan.is_grid,
-            points,
-        }
-    }
-
-    /// Combines a point of the plan with its finished runs.
-    fn collect_point(&self, plan: &Plan, point: &PlannedPoint) -> Point {
-        let spec = &plan.specs[point.spec as usize];
-        let runs = RunId::of_spec(plan, point.spec).filter_map(|id| self.finished.get(&id));
-        let axis_values = plan
-            .file
-            .coordinates(point.combination)
-            .filter(|(key, _)| *key != POLICY)
-            .map(|(_, label)| label.to_owned())
-            .collect();
-
-        Point {
-            study: Arc::clone(&point.study),
-            scenario: Arc::clone(&spec.scenario),
-            policy: point.label.clone(),
-            audit: Arc::clone(&point.audit),
-            axis_values,
-            baseline: point.baseline.map(|number| number as usize),
-            runs: runs.cloned().collect(),
-        }
-    }
-
-    /// Returns the runs that ended with an error.
-    pub fn failures<'r>(&'r self, plan: &'r Plan) -> impl Iterator<Item = FailedRun<'r>> {
-        self.finished.iter().filter_map(|(id, run)| {
-            let point = &plan.points[plan.specs[id.spec as usize].point];
-            let error = run.outcome.as_ref().err()?;
-            Some(FailedRun {
-                point,
-                replication: id.replication,
-                error,
-            })
-        })
-    }
-
-    /// Returns the runs of the plan that have not finished.
-    pub fn missing(&self, plan: &Plan) -> Vec<RunId> {
-        let ids = (0..plan.specs.len() as u32).flat_map(|spec| RunId::of_spec(plan, spec));
-        ids.filter(|id| !self.finished.contains_key(id)).collect()
+impl Journal {
+    /// Appends the finished run `id` of `plan`. Fails like [`Self::append`].
+    pub(crate) fn save(&self, plan: &Plan, id: RunId, run: &Run) -> Result<(), StoreError> {
+        self.append(&plan.run_key(id), &StoredRun::new(run))
     }
 }
 
@@ -245,16 +116,6 @@ fn conflict_error(key: &str, path: &Path) -> UserError {
          build of lbsim",
     )
     .with_help("delete the file with the wrong result")
-}
-
-/// Returns the runs of `plan` that have no successful result in `directory`, with the longest first.
-///
-/// # Errors
-/// Fails like [`Runs::read`].
-pub fn find_missing(plan: &Plan, directory: &Path) -> Result<Vec<RunId>, StoreError> {
-    let mut saved = Runs::read(plan, &[directory], |_| true)?;
-    saved.finished.retain(|_, run| run.outcome.is_ok());
-    Ok(saved.missing(plan))
 }
 
 /// Returns a message that counts the runs of other engines in `directories`, or `None` if there are
@@ -336,10 +197,10 @@ impl StoredRun {
 
         let mut details = None;
         if let Ok(metrics) = &stored.outcome {
-            if !has_all_values(metrics, &plan.specs[id.spec as usize].scenario) {
+            if !has_all_values(metrics, &plan.spec(id).scenario) {
                 return None;
             }
-            if plan.keeps_details() {
+            if plan.needs.keep != Keep::Metrics {
                 let bytes = STANDARD_NO_PAD.decode(stored.details?).ok()?;
                 details = Some(Arc::new(postcard::from_bytes(&bytes).ok()?));
             }
@@ -355,7 +216,7 @@ impl StoredRun {
     }
 
     /// Prepares a finished run for storage.
-    pub(crate) fn new(run: &Run) -> Self {
+    fn new(run: &Run) -> Self {
         let details = run.details.as_deref().map(|details| {
             STANDARD_NO_PAD
                 .encode(postcard::to_allocvec(details).expect("results are serializable"))

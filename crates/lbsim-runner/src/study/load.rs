@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use lbsim_trace::{Summary, Traces};
+use serde::{Deserialize, Serialize};
 use sim_core::config::{Arrivals, ConfigError, CustomPolicy, Scenario, TraceConfig};
 use sim_core::metrics::memory;
 use sim_core::model::arrivals::TraceSource;
@@ -16,7 +17,6 @@ use sim_core::util::time::Nanos;
 use sim_core::{RunError, UserError};
 
 use crate::study::{Document, Study};
-use crate::sweep::Inputs;
 use crate::util::digest::{file_digest, value_digest};
 use crate::util::error::ConfigResult;
 use crate::util::files::{self, read_error_message};
@@ -121,6 +121,22 @@ pub fn traces() -> Traces {
     Traces::new(files::open)
 }
 
+/// What a [`Loader`] has learned from the files that scenarios name. With these records, the same
+/// scenarios can be resolved again without the files.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct FileRecords {
+    /// Contents of the small files that the scenario refers to, by file name.
+    pub files: BTreeMap<String, String>,
+    /// Digests of the traces that the scenario refers to, by file name.
+    pub traces: BTreeMap<String, String>,
+    /// The measured properties of each trace, such as its length, by a digest of the trace's
+    /// settings.
+    pub trace_summaries: BTreeMap<String, Summary>,
+    /// The measured request rate of each trace, in requests per second before scaling. The key is
+    /// a digest of the trace's settings and of the duration of the run.
+    pub trace_rates: BTreeMap<String, f64>,
+}
+
 /// A function that returns the path of a file that a scenario names, or why it must not be read.
 type Locate = dyn Fn(&str) -> Result<PathBuf, String> + Send + Sync;
 
@@ -184,7 +200,7 @@ impl Loader {
     /// # Errors
     /// The scenario or a file that it names is invalid, or its runs do not fit into memory.
     pub fn load(&self, document: &Document) -> ConfigResult<Study> {
-        let study = self.resolve(document, &mut Inputs::default())?;
+        let study = self.resolve(document, &mut FileRecords::default())?;
         self.check(&study, document)?;
         Ok(study)
     }
@@ -218,22 +234,26 @@ impl Loader {
         self.traces.rate(&self.locate(&trace.file)?, &trace, end_ns)
     }
 
-    /// Like [`Self::load`], but without [`Self::check`]. Records in `inputs` what it learns from
+    /// Like [`Self::load`], but without [`Self::check`]. Adds to `records` what it learns from
     /// other files, and reads no file whose record is already there.
-    pub(crate) fn resolve(&self, document: &Document, inputs: &mut Inputs) -> ConfigResult<Study> {
+    pub(crate) fn resolve(
+        &self,
+        document: &Document,
+        records: &mut FileRecords,
+    ) -> ConfigResult<Study> {
         let mut document = document.clone();
         if let Some(trace) = document.trace() {
             if let Err(problem) = self.locate(&trace.file) {
                 let error = ConfigError::new(join(TRACE_KEY, "file"), problem);
                 return Err(vec![document.add_location(error)]);
             }
-            let summary = self.summarize(&trace, inputs).map_err(trace_error)?;
+            let summary = self.summarize(&trace, records).map_err(trace_error)?;
             document.complete_trace(&summary.complete(&trace));
             document.limit_replications(&summary);
         }
 
         // `Study::resolve` takes an `Fn`, which cannot borrow the saved texts mutably.
-        let texts = RefCell::new(&mut inputs.files);
+        let texts = RefCell::new(&mut records.files);
         let read_file = |name: &str| {
             remember(&mut texts.borrow_mut(), name.to_owned(), || {
                 let path = self.locate(name)?;
@@ -242,20 +262,20 @@ impl Loader {
         };
         let mut study = Study::resolve(&document, &read_file, &self.custom_policies)?;
 
-        self.add_trace_rate(&mut study, inputs);
+        self.add_trace_rate(&mut study, records);
         Ok(study)
     }
 
     /// If `study` replays a trace without a known rate, fills in the measured rate, so that the load and
     /// the memory use are known before the run. If measuring fails, the rate stays unknown.
-    fn add_trace_rate(&self, study: &mut Study, inputs: &mut Inputs) {
+    fn add_trace_rate(&self, study: &mut Study, records: &mut FileRecords) {
         let Arrivals::Trace(mut trace) = study.first().workload.arrivals.clone() else {
             return;
         };
 
         let end_ns = study.first().duration_ns;
         let key = value_digest(&(&trace, end_ns));
-        let rate = remember(&mut inputs.trace_rates, key, || {
+        let rate = remember(&mut records.trace_rates, key, || {
             self.measure_rate(&trace, end_ns)
         });
         trace.rate = trace.rate.or(rate.ok());
@@ -268,10 +288,10 @@ impl Loader {
     pub(crate) fn summarize(
         &self,
         trace: &TraceConfig,
-        inputs: &mut Inputs,
+        records: &mut FileRecords,
     ) -> Result<Summary, UserError> {
         let key = value_digest(&trace.as_recorded());
-        remember(&mut inputs.trace_summaries, key, || {
+        remember(&mut records.trace_summaries, key, || {
             self.traces.summarize(&self.locate(&trace.file)?, trace)
         })
     }
@@ -280,18 +300,18 @@ impl Loader {
     pub(crate) fn digest_trace(
         &self,
         scenario: &Scenario,
-        inputs: &mut Inputs,
+        records: &mut FileRecords,
     ) -> ConfigResult<Option<String>> {
         let Arrivals::Trace(trace) = &scenario.workload.arrivals else {
             return Ok(None);
         };
-        let digest = remember(&mut inputs.traces, trace.file.clone(), || {
+        let digest = remember(&mut records.traces, trace.file.clone(), || {
             let path = self.locate(&trace.file)?;
             let digest = file_digest(&path).map_err(|error| read_error_message(&path, &error))?;
             // The runs may replay earlier content from memory, so a later command must not mistake
             // them for runs of the current content.
             if self.traces.has_changed(&path, trace)? {
-                return Ok(value_digest(&(digest, &inputs.trace_summaries)));
+                return Ok(value_digest(&(digest, &records.trace_summaries)));
             }
             Ok(digest)
         });
@@ -344,9 +364,10 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
-    use crate::execute::{Executor, Task};
-    use crate::store::saved_runs::Runs;
-    use crate::sweep::plan::Plan;
+    use crate::execute::Executor;
+    use crate::plan::Shard;
+    use crate::store::{Access, ResultsDir, SavedRuns};
+    use crate::sweep::{Inputs, Sweep};
 
     const SCENARIO: &str = "replications = 1\nworkload.arrivals.trace.file = 'a.csv'\n\
         servers = [{ count = 2, concurrency = 1, service_time.constant.mean = '5ms' }]";
@@ -365,13 +386,13 @@ mod tests {
             .expect("changed");
     }
 
-    fn plan_sweep(loader: Loader) -> Plan {
+    fn plan_sweep(loader: Loader) -> Sweep {
         let inputs = Inputs {
             sweep: Some("base = 's.toml'\naxes.balancers.count = [1, 2]".to_owned()),
             scenario: SCENARIO.to_owned(),
             ..Inputs::default()
         };
-        Plan::new(inputs, loader).expect("valid")
+        Sweep::new(inputs, loader).expect("valid")
     }
 
     #[test]
@@ -386,22 +407,21 @@ mod tests {
             let temporary = tempfile::tempdir().expect("a directory");
             let directory = temporary.path();
             write_trace(directory, &before, 0);
-            let plan = plan_sweep(Loader::new(&directory.join("sweep.toml"), &[]));
+            let sweep = plan_sweep(Loader::new(&directory.join("sweep.toml"), &[]));
             write_trace(directory, after, modified_s);
 
-            let executor = Executor::new(Some(1));
-            let task = Task {
-                results_dir: Some(directory),
-                ..Task::new(&plan, &executor)
-            };
-            let is_refused = task
-                .run()
+            let out = directory.join("out");
+            let opened = ResultsDir::open(&out, &sweep, Access::default(), || {});
+            let is_refused = opened
+                .expect("a new directory")
+                .resume(&sweep.plan, &Executor::new(Some(1)))
                 .is_err_and(|error| error.to_string().contains("has changed"));
             assert_eq!(is_refused, expected_runs == 0, "{case}");
 
-            let saved = Runs::read(&plan, &[directory], |_| true).expect("readable");
+            let saved = SavedRuns::read(&sweep.plan, &[&out], Shard::ALL);
+            let saved = saved.expect("readable").runs;
             assert_eq!(saved.finished.len(), expected_runs, "{case}");
-            assert_eq!(saved.failures(&plan).count(), 0, "{case}");
+            assert_eq!(saved.failures(&sweep.plan).count(), 0, "{case}");
         }
     }
 
@@ -416,6 +436,9 @@ mod tests {
         write_trace(directory.path(), &[2, 0, 3], 10);
         let from_memory = plan_sweep(loader);
         let from_file = plan_sweep(Loader::new(&path, &[]));
-        assert_ne!(from_memory.inputs.traces, from_file.inputs.traces);
+        assert_ne!(
+            from_memory.inputs.records.traces,
+            from_file.inputs.records.traces
+        );
     }
 }

@@ -5,49 +5,19 @@
 //! Points are listed in the order of their combinations.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use sim_core::config::{ConfigError, ErrorMessage};
 
 use super::changes::{Change, sweep_error};
 use super::file::{PointRule, SweepFile};
-use crate::study::audit::SettingsAudit;
-use crate::study::{POLICY, Study};
+use crate::plan::PlannedPoint;
+use crate::study::POLICY;
 use crate::util::error::ConfigResult;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
 const MAX_COMBINATIONS: u64 = 1_000_000;
 /// The maximum number of points that an error message gives as examples.
 const MAX_EXAMPLES: usize = 5;
-
-/// A point of a sweep before it is simulated: one combination of axis values with one policy. Each
-/// point becomes a row of `points.csv`.
-#[derive(Clone, Debug)]
-pub struct PlannedPoint {
-    /// The number of the point's combination of axis values. [`SweepFile::value_indices`] decodes
-    /// the number.
-    pub combination: u64,
-    /// The index of the point's policy in the list of policies that run with the same axis values.
-    ///
-    /// The index pairs a point with its baseline, unless the `baseline` rule names a policy: the
-    /// second policy is compared with the second policy of the baseline, and so on.
-    pub position: u32,
-    /// The label of the point's policy. If the sweep runs the same policy with different settings,
-    /// the label shows what differs: `two_choices(choices=3)`.
-    pub label: String,
-    /// The index in [`Plan::specs`](super::plan::Plan::specs) of the scenario that is simulated for
-    /// this point.
-    pub spec: u32,
-    /// The resolved scenario file of this point. Points that share their runs can still differ in
-    /// their SLO.
-    pub study: Arc<Study>,
-    /// The index of the baseline point that this point is compared with, or `None` if there is no
-    /// such point. A baseline point refers to itself.
-    pub baseline: Option<u32>,
-    /// The keys that the user has set but that have no effect on this point, and the defaults that
-    /// the point relies on.
-    pub audit: Arc<SettingsAudit>,
-}
 
 /// How to evaluate a rule's condition on `policy` for a point.
 #[derive(Clone, Copy)]
@@ -72,8 +42,17 @@ impl PolicyMatch<'_> {
 }
 
 impl SweepFile {
+    /// Returns the combinations in `only`, or else all of them. Fails if the sweep has too many.
+    pub(super) fn combinations(&self, only: Option<&BTreeSet<u64>>) -> ConfigResult<Vec<u64>> {
+        let count = self.combination_count()?;
+        Ok(match only {
+            Some(only) => only.range(..count).copied().collect(),
+            None => (0..count).collect(),
+        })
+    }
+
     /// Returns the number of combinations, or an error if there are too many.
-    pub(super) fn combination_count(&self) -> ConfigResult<u64> {
+    fn combination_count(&self) -> ConfigResult<u64> {
         let lengths = self
             .axes
             .iter()
@@ -195,7 +174,7 @@ impl SweepFile {
         };
 
         let mut baselines = BTreeMap::new();
-        for (number, point) in (0..).zip(points.iter()) {
+        for (number, point) in points.iter().enumerate() {
             let values = self.value_indices(point.combination);
             if !self.matches(rule, &values, PolicyMatch::Label(&point.label)) {
                 continue;

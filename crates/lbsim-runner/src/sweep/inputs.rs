@@ -1,10 +1,11 @@
 //! The files and options of a command, from which its sweep can be planned again.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use super::changes::Changes;
+use crate::study::Document;
+use crate::study::load::FileRecords;
+use crate::util::error::ConfigResult;
 
 /// The command that has produced some results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +27,8 @@ pub struct Inputs {
     pub verb: Verb,
     /// Text of the sweep file, if there is one.
     pub sweep: Option<String>,
-    /// Text of the scenario file.
+    /// Text of the scenario file. For a sweep file, planning reads it unless it is already here.
+    /// A league has none.
     pub scenario: String,
     /// Name of the scenario file, without its directory. The scenario key `name` takes its default
     /// from this name.
@@ -40,14 +42,15 @@ pub struct Inputs {
     /// Whether `--details` is set. Each run then keeps its full result, and records the load of each
     /// server over time. If only the policy varies, the runs keep their full results anyway.
     pub details: bool,
-    /// Contents of the small files that the scenario refers to, by file name.
-    pub files: BTreeMap<String, String>,
-    /// Digests of the traces that the scenario refers to, by file name.
-    pub traces: BTreeMap<String, String>,
-    /// The measured properties of each trace, such as its length, by a digest of the trace's
-    /// settings.
-    pub trace_summaries: BTreeMap<String, lbsim_trace::Summary>,
-    /// The measured request rate of each trace, in requests per second before scaling. The key is
-    /// a digest of the trace's settings and of the duration of the run.
-    pub trace_rates: BTreeMap<String, f64>,
+    /// What the command has learned from the files that the scenario names, such as traces.
+    #[serde(flatten)]
+    pub records: FileRecords,
+}
+
+impl Inputs {
+    /// Parses the scenario, so that the changes of the sweep file can be applied to it.
+    pub(super) fn parse_scenario(&self) -> ConfigResult<Document> {
+        let sweep = self.sweep.as_deref().unwrap_or_default();
+        Ok(Document::parse(&self.scenario, &[])?.for_sweep(sweep))
+    }
 }

@@ -4,21 +4,21 @@
 //! with the user's policies (the **candidates**), and with a fixed list of built-in policies (the
 //! **rivals**).
 
-use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
+use std::collections::{BTreeMap, BTreeSet};
 
+use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
 use sim_core::config::ConfigError;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Value, path_covers};
 
 use super::changes::VARIANT;
+use super::draft::{Base, Draft};
+use super::expand::Expander;
 use super::file::{Axis, SweepFile};
 use super::values::flatten_settings;
+use crate::plan::PlannedPoint;
 use crate::study::{Document, POLICY, assign};
 use crate::util::error::ConfigResult;
-
-/// The value of `base` in a sweep file that selects the generated fleets instead of a scenario
-/// file.
-pub const BASE: &str = "fleets";
 
 /// The key of the axis whose values are the seeds of the fleets. It is not a scenario key.
 pub const FLEET: &str = "fleet";
@@ -46,10 +46,88 @@ pub struct Candidate {
     pub label: String,
 }
 
+/// Returns the points of the combinations in `only`, or else of all. Each combination has the
+/// candidates first, and then the rivals.
+///
+/// Stops at the first fleet whose scenario has an error. That fleet remains the base scenario of
+/// `draft`, so that error messages can quote it.
+pub(super) fn expand(
+    draft: &mut Draft,
+    only: Option<&BTreeSet<u64>>,
+) -> ConfigResult<(LeagueEntry, Vec<PlannedPoint>)> {
+    draft.file.add_fleet_axis();
+    draft.add_options();
+    let combinations = draft.file.combinations(only)?;
+    let (fleet_axis, seeds) = draft.file.fleet_seeds()?;
+    draft.file.drop_fleet_change();
+
+    let sweep_text = draft.inputs.sweep.clone().unwrap_or_default();
+    let mut entry = LeagueEntry::new(&draft.file);
+    let mut expander = Expander::new(draft);
+    let mut points = Vec::new();
+    let mut candidate_by_point = BTreeMap::new();
+    for combination in combinations {
+        let values = expander.file.value_indices(combination);
+        let fleet = lbsim_fleets::generate(seeds[values[fleet_axis]]);
+        *expander.base = Base::generated(&fleet, &sweep_text);
+
+        let document = expander.apply(&values).document;
+        let mut candidates = Vec::new();
+        for point in expander.expand(combination) {
+            let candidate = Candidate::new(point.scenario().policy.name(), &document);
+            candidate_by_point.insert(points.len(), entry.add(candidate.clone()));
+            candidates.push(candidate);
+            points.push(point);
+        }
+        if !candidates.is_empty() {
+            let rivals = rival_documents(&fleet, &document);
+            points.extend(expand_rivals(
+                &mut expander,
+                combination,
+                rivals,
+                &candidates,
+            ));
+        }
+        if expander.errors.has_scenario_errors() {
+            break;
+        }
+    }
+    let errors = expander.into_errors(points.len());
+    draft.errors.extend(errors);
+
+    // A label shows how a candidate differs from the others, so it needs all of them.
+    entry.label_candidates();
+    for (point, candidate) in candidate_by_point {
+        points[point]
+            .label
+            .clone_from(&entry.candidates[candidate].label);
+    }
+    Ok((entry, points))
+}
+
+/// Returns a point for each of `rivals`, which come from [`rival_documents`]. A candidate that
+/// equals a rival takes that rival's place.
+fn expand_rivals(
+    expander: &mut Expander<'_>,
+    combination: u64,
+    rivals: [(Document, Vec<String>); 2],
+    candidates: &[Candidate],
+) -> Vec<PlannedPoint> {
+    let mut points = Vec::new();
+    for (document, labels) in rivals {
+        match expander.resolve(&document) {
+            Ok(study) => points.extend(expander.place(combination, study, labels)),
+            Err(errors) => expander.errors.visit(combination, errors),
+        }
+    }
+    points.retain(|rival| !candidates.iter().any(|own| own.equals_rival(&rival.label)));
+    points
+}
+
 impl Candidate {
     /// Creates the candidate for the policy `name`, with the settings that `document` gives that
     /// policy.
-    pub(super) fn new(name: &str, document: &Document) -> Self {
+    fn new(name: &str, document: &Document) -> Self {
         let table = document
             .root()
             .get(POLICY)
@@ -71,6 +149,10 @@ impl Candidate {
         }
     }
 
+    fn equals_rival(&self, label: &str) -> bool {
+        self.name == label && self.table.entries().is_empty()
+    }
+
     fn name_with(&self, settings: &[String]) -> String {
         if settings.is_empty() {
             self.name.clone()
@@ -85,13 +167,13 @@ impl Candidate {
 }
 
 /// Returns whether `label` names a rival: a built-in policy that runs in every generated fleet.
-pub(super) fn is_rival(label: &str) -> bool {
+fn is_rival(label: &str) -> bool {
     RIVALS.contains(&label) || label == EJECTING_RIVAL.0
 }
 
 impl LeagueEntry {
     /// Collects the keys that `file` sets in every fleet. The candidates are added later.
-    pub(super) fn new(file: &SweepFile) -> Self {
+    fn new(file: &SweepFile) -> Self {
         let mut changes: Vec<(String, String)> =
             file.changes.fixed().cloned().map(Into::into).collect();
         changes.retain(|(key, _)| key != FLEET && !path_covers(POLICY, key));
@@ -102,7 +184,7 @@ impl LeagueEntry {
     }
 
     /// Returns the index of `candidate` in `candidates`, and first adds it if it is not listed yet.
-    pub(super) fn add(&mut self, candidate: Candidate) -> usize {
+    fn add(&mut self, candidate: Candidate) -> usize {
         let known = self.candidates.iter().position(|known| *known == candidate);
         known.unwrap_or_else(|| {
             self.candidates.push(candidate);
@@ -115,7 +197,7 @@ impl LeagueEntry {
     ///
     /// If a built-in rival has that name, the label shows all settings that the user has set,
     /// because the rival runs with the defaults.
-    pub(super) fn label_candidates(&mut self) {
+    fn label_candidates(&mut self) {
         let all = self.candidates.clone();
         for candidate in &mut self.candidates {
             let namesakes = || all.iter().filter(|other| other.name == candidate.name);
@@ -133,7 +215,7 @@ impl LeagueEntry {
 /// its policies. The second scenario adds outlier detection.
 ///
 /// Both are copies of `document`, the scenario with the user's policies.
-pub(super) fn rival_documents(fleet: &Fleet, document: &Document) -> [(Document, Vec<String>); 2] {
+fn rival_documents(fleet: &Fleet, document: &Document) -> [(Document, Vec<String>); 2] {
     // Assign an empty table to each rival. Assigning only a list of names would keep the settings
     // that the user gave a policy of the same name.
     let policies = |names: &[&str]| {
@@ -160,11 +242,17 @@ pub(super) fn rival_documents(fleet: &Fleet, document: &Document) -> [(Document,
 impl SweepFile {
     /// Adds the axis [`FLEET`] if the sweep has no such axis. Its default values are the seeds of
     /// the fleets that are meant for tuning a policy.
-    pub(super) fn add_fleet_axis(&mut self) {
+    fn add_fleet_axis(&mut self) {
         if self.keys().all(|axis| axis.key != FLEET) {
             let seeds = TUNING_SEEDS.map(Value::from);
             self.axes.insert(0, Axis::from_values(FLEET, seeds));
         }
+    }
+
+    /// Keeps [`FLEET`] from being applied like a scenario key. In `[set]`, it remains an unknown key.
+    fn drop_fleet_change(&mut self) {
+        let changes = &mut self.changes.0;
+        changes.retain(|change| change.key != FLEET || change.is_in_file() && !change.is_axis);
     }
 
     /// Returns the index of the axis [`FLEET`] and its seeds.
@@ -172,7 +260,7 @@ impl SweepFile {
     /// # Errors
     /// A value of the axis is not a seed, or another axis varies something other than the policy.
     /// All policies must be ranked on the same fleets.
-    pub(super) fn fleet_seeds(&self) -> ConfigResult<(usize, Vec<u32>)> {
+    fn fleet_seeds(&self) -> ConfigResult<(usize, Vec<u32>)> {
         let mut fleet_axis = 0;
         let mut seeds = Vec::new();
         let mut errors: Vec<ConfigError> = Vec::new();

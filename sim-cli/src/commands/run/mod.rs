@@ -14,10 +14,8 @@ use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::format::join_with_and;
-use lbsim_runner::execute::Shard;
-use lbsim_runner::store::journal::Retention;
-use lbsim_runner::store::saved_runs::Runs;
-use lbsim_runner::store::{self, Access};
+use lbsim_runner::execute::Runs;
+use lbsim_runner::store::{self, Access, ResultsDir};
 use lbsim_runner::sweep::Verb;
 use lbsim_runner::util::disk;
 use sim_core::UserError;
@@ -59,15 +57,16 @@ impl RunArgs {
         if paths.any(|path| is_results_directory(path) && store::has_manifest(path)) {
             return reject("this is a directory of results", "`lbsim sweep` shows them");
         }
-        let planned = self.shared.load(custom)?;
-        if planned.plan.is_league() {
+        let planned = self.shared.load(Verb::Run, custom)?;
+        if planned.sweep.kind.is_league() {
             return reject(
                 "this is a sweep of generated fleets",
                 "name one, such as fleet-17",
             );
         }
         let axes: Vec<_> = planned
-            .plan
+            .sweep
+            .file
             .varied_keys()
             .map(|axis| format!("`{}`", axis.key))
             .collect();
@@ -84,11 +83,12 @@ impl RunArgs {
         &self,
         command: &CommandResults<'_>,
         runs: &Runs,
+        out: Option<&ResultsDir>,
     ) -> Result<Vec<String>, CliError> {
         let mut files = Vec::new();
-        if let Some(out) = &self.shared.out {
+        if let Some(out) = out {
             command.write(out, runs)?;
-            files.push(command.describe_files(out));
+            files.push(command.describe_files(out.path()));
         }
         if let Some(log) = &self.log {
             request_log::write(log, &command.results.points[0].scenario, &command.input)?;
@@ -105,19 +105,17 @@ impl RunArgs {
 /// The input is invalid, a run fails or is interrupted, or the output cannot be written.
 pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
     let shared = &args.shared;
-    let mut planned = args.load(custom)?;
-    planned.plan.retention = Retention::WhileReused;
-    planned.plan.inputs.verb = Verb::Run;
+    let planned = args.load(custom)?;
 
     if let Some(log) = &args.log {
         disk::check_replaceable(log, request_log::HEADER)?;
     }
-    let _lock = match &shared.out {
-        Some(out) => Some(open_results(out, &planned.plan, Access::default())?),
+    let mut out = match &shared.out {
+        Some(out) => Some(open_results(out, &planned.sweep, Access::default())?),
         None => None,
     };
 
-    let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
+    let runs = shared.simulate(&planned.sweep, out.as_mut())?;
     let command = CommandResults::new(shared, planned, &runs)?;
 
     let failed_checks: Vec<_> = command
@@ -141,7 +139,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     } else {
         command.format(shared.out.as_deref())
     };
-    command.print_then_write(&text, || args.write_files(&command, &runs))?;
+    command.print_then_write(&text, || args.write_files(&command, &runs, out.as_ref()))?;
 
     let has_passed = failed_checks.is_empty() && failed_limits.is_empty();
     Ok(test_exit_code(has_passed))

@@ -4,9 +4,8 @@ use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::pluralize;
 use lbsim_report::format::style;
 use lbsim_report::json::versioned_line;
-use lbsim_runner::execute::Shard;
-use lbsim_runner::store::saved_runs::{FailedRun, Runs};
-use lbsim_runner::sweep::plan::Plan;
+use lbsim_runner::execute::{FailedRun, Runs};
+use lbsim_runner::plan::{Plan, Shard};
 use lbsim_runner::util::memory;
 use serde::Serialize;
 use sim_core::UserError;
@@ -25,7 +24,7 @@ pub fn print_failures(plan: &Plan, runs: &Runs) {
         error,
     } in runs.failures(plan).take(MAX_FAILURES)
     {
-        let point = plan.describe(point);
+        let point = point.describe();
         let error =
             UserError::new(error).with_note(format!("in replication {replication} of {point}"));
         print_status(format_args!("{label}: {error}"));
@@ -52,10 +51,15 @@ struct ShardSummary {
 }
 
 /// Formats the summary that `lbsim sweep --shard I/N` prints when its part of the runs is done.
-/// `failed` is the number of failed runs.
-pub fn shard(Shard { index, count }: Shard, runs: &Runs, failed: usize, is_json: bool) -> String {
+/// `reused` counts the runs that were already saved, and `failed` those that have failed.
+pub fn shard(
+    Shard { index, count }: Shard,
+    runs: &Runs,
+    reused: u64,
+    failed: usize,
+    is_json: bool,
+) -> String {
     let finished = runs.finished.len();
-    let reused = runs.reused;
     if is_json {
         return versioned_line(&ShardSummary {
             shard: index,

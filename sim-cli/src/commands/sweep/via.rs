@@ -1,16 +1,14 @@
 //! `lbsim sweep --via COMMAND`: hands the missing runs to a command, and saves the runs that it prints.
 
 use std::io::{self, BufRead, BufReader, Seek, Write};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_report::format::number::pluralize;
-use lbsim_runner::execute::{Executor, Progress, Task};
+use lbsim_runner::execute::{Executor, Progress};
 use lbsim_runner::remote::{self, Batch, Receiver};
-use lbsim_runner::store::journal::Journal;
-use lbsim_runner::store::saved_runs::find_missing;
-use lbsim_runner::sweep::plan::Plan;
+use lbsim_runner::store::ResultsDir;
+use lbsim_runner::sweep::Sweep;
 use sim_core::UserError;
 
 use crate::error::CliError;
@@ -30,20 +28,21 @@ pub const ASSUMED_WORKERS: usize = 16;
 pub fn execute(
     command: &str,
     workers: usize,
-    plan: &Plan,
-    out: &Path,
+    sweep: &Sweep,
+    out: &ResultsDir,
     is_quiet: bool,
 ) -> Result<(), CliError> {
+    let plan = &sweep.plan;
     // The driver writes the tables, so a lack of memory would otherwise show only after all runs.
-    Task::new(plan, &Executor::new(None)).check_details_fit()?;
+    Executor::new(None).check_details_fit(plan)?;
 
-    let missing = find_missing(plan, out)?;
+    let missing = out.find_missing(plan)?;
     if missing.is_empty() {
         return Ok(());
     }
 
-    let journal = Journal::create(out, plan.retention).map_err(store_error)?;
-    let mut child = start(command, &remote::split(plan, &missing, workers))?;
+    let journal = out.create_journal().map_err(store_error)?;
+    let mut child = start(command, &remote::split(sweep, &missing, workers))?;
     let output = BufReader::new(child.stdout.take().expect("a pipe"));
 
     let progress = Progress::default();
@@ -73,7 +72,7 @@ pub fn execute(
     if has_saved_runs {
         let help = format!(
             "finished runs are saved in `{}`; run the same command again to resume",
-            out.display()
+            out.path().display()
         );
         error = error.with_help(help);
     }

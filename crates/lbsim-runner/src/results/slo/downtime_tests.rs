@@ -6,7 +6,8 @@ use sim_core::config::FaultKind;
 use sim_core::util::time::MILLISECOND;
 
 use super::*;
-use crate::execute::{Executor, simulate};
+use crate::execute::Executor;
+use crate::results::simulate;
 
 /// The servers can serve 800 requests per second, so 500 are spare. Requests hardly queue, and take 21 ms
 /// with the network delay. The default limit on the p99 is therefore 42 ms.

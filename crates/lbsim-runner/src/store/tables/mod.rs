@@ -148,7 +148,7 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     if results.points.iter().any(|point| point.baseline.is_some()) {
         files.push(("paired.csv", Box::new(write_paired_csv)));
     }
-    if results.is_league() {
+    if results.kind.is_league() {
         files.extend(league::files());
     }
     if events::are_recorded(results) {

@@ -1,0 +1,227 @@
+//! Resolves the scenario of each combination of axis values, and turns it into points.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sim_core::config::ConfigError;
+use sim_core::util::time::Nanos;
+
+use super::apply::{Applied, LeftOut};
+use super::combination::apply_point;
+use super::draft::{Base, Draft};
+use super::errors::ErrorList;
+use super::file::SweepFile;
+use crate::plan::PlannedPoint;
+use crate::study::audit::{SettingsAudit, TraceMismatch};
+use crate::study::load::{FileRecords, Loader};
+use crate::study::{Assignment, Document, FAULTS, POLICY, Study};
+use crate::util::error::ConfigResult;
+
+const DURATION: &str = "duration";
+
+/// Turns the combinations of a [`Draft`] into points, and collects their errors.
+pub(super) struct Expander<'d> {
+    pub file: &'d SweepFile,
+    /// The scenario to which the next combination applies, and which errors will quote.
+    pub base: &'d mut Base,
+    pub errors: ErrorList<'d>,
+    loader: &'d Loader,
+    records: &'d mut FileRecords,
+    left_out: LeftOut,
+    /// A cache for [`Self::find_longest_duration_ns`], keyed by the list of combinations that were
+    /// compared.
+    longest_durations_ns: BTreeMap<Vec<Vec<usize>>, Nanos>,
+}
+
+impl<'d> Expander<'d> {
+    pub fn new(draft: &'d mut Draft) -> Self {
+        Self {
+            file: &draft.file,
+            base: &mut draft.base,
+            errors: ErrorList::new(&draft.file),
+            loader: &draft.loader,
+            records: &mut draft.inputs.records,
+            left_out: LeftOut::default(),
+            longest_durations_ns: BTreeMap::new(),
+        }
+    }
+
+    /// Returns a point for each policy of `combination` that the `include` and `exclude` rules keep.
+    /// Returns no points if the scenario is invalid.
+    pub fn expand(&mut self, combination: u64) -> Vec<PlannedPoint> {
+        let file = self.file;
+        let values = file.value_indices(combination);
+        let axis_labels = file.policies(&values);
+        if !self.errors.keeps_any_policy(&values, axis_labels) {
+            return Vec::new();
+        }
+
+        let mut applied = self.apply(&values);
+        self.left_out.record(&applied.left_out);
+        let resolved = self.resolve_with_shared_duration(&mut applied.document, &values);
+        let study = match resolved {
+            Ok(study) => study,
+            Err(errors) => {
+                self.errors.visit(combination, errors);
+                return Vec::new();
+            }
+        };
+        // Valid combinations are recorded too, because they show which axes an error depends on.
+        self.errors.visit(combination, Vec::new());
+
+        let labels = axis_labels.map_or_else(|| study.policy_labels(), <[_]>::to_vec);
+        let mut points = self.place(combination, study, labels);
+        points.retain(|point| self.errors.keeps(&values, Some(&point.label)));
+        self.audit(&mut points, applied);
+        points
+    }
+
+    /// Applies the sweep file to the base scenario. `values` holds the index of the value on each axis.
+    pub fn apply(&self, values: &[usize]) -> Applied {
+        apply_point(self.file, &self.base.document, values)
+    }
+
+    pub fn resolve(&mut self, document: &Document) -> ConfigResult<Study> {
+        self.loader.resolve(document, self.records)
+    }
+
+    /// Returns a point at `combination` for each policy of `study`. `labels` names these policies.
+    pub fn place(&self, combination: u64, study: Study, labels: Vec<String>) -> Vec<PlannedPoint> {
+        let axis_values: Vec<_> = self
+            .file
+            .coordinates(combination)
+            .filter(|(key, _)| *key != POLICY)
+            .map(|(key, label)| (key.to_owned(), label.to_owned()))
+            .collect();
+
+        let mut points = PlannedPoint::for_policies(study, labels);
+        for point in &mut points {
+            point.combination = combination;
+            point.axis_values.clone_from(&axis_values);
+        }
+        points
+    }
+
+    /// Returns the errors of all combinations so far. `points` is the number of their points.
+    pub fn into_errors(self, points: usize) -> Vec<ConfigError> {
+        let mut errors = self.left_out.errors(&self.file.changes);
+        errors.extend(self.errors.errors(points));
+        errors
+    }
+
+    /// Records in each of `points` which of the keys in `applied` have no effect on it.
+    fn audit(&mut self, points: &mut [PlannedPoint], applied: Applied) {
+        let changes = &self.file.changes;
+        let left_out = applied.left_out.iter();
+        let left_out_keys = left_out.map(|conflict| changes.ignored_key(conflict));
+        let shared = SettingsAudit {
+            ignored: left_out_keys.chain(applied.replaced).collect(),
+            trace_length: self.find_length_mismatch(&applied.document),
+            ..SettingsAudit::default()
+        };
+
+        // A traffic factor such as `2x` changes keys such as the request rate. Write the new values
+        // into the document, or the audit would report them as defaults.
+        let mut document = applied.document;
+        document.set(document.scaled_traffic());
+
+        for point in points {
+            let mut audit = shared.clone();
+            audit.audit_keys(
+                document.root(),
+                point.scenario(),
+                |key| changes.affects(key),
+                self.base.is_generated,
+            );
+            point.audit = Arc::new(audit);
+        }
+    }
+
+    /// Returns the `length` that `document` sets for a trace without a loop, if the trace file has
+    /// a different length.
+    fn find_length_mismatch(&mut self, document: &Document) -> Option<TraceMismatch> {
+        let trace = document.trace().filter(|trace| !trace.repeat)?;
+        let explicit_ns = trace.length_ns?;
+        let summary = self.loader.summarize(&trace, self.records).ok()?;
+        (explicit_ns != summary.length_ns).then_some(TraceMismatch {
+            explicit_ns,
+            trace_end_ns: summary.length_ns,
+        })
+    }
+
+    /// Resolves `document`. Unless the user has set a duration, extends it to the longest default
+    /// duration of any policy in the sweep, so that all policies are compared over the same time.
+    ///
+    /// If the sweep also varies `faults`, a study without faults is extended to the longest of the
+    /// runs with faults, for which it is the control. `document` gets the new duration too.
+    fn resolve_with_shared_duration(
+        &mut self,
+        document: &mut Document,
+        values: &[usize],
+    ) -> ConfigResult<Study> {
+        let study = self.resolve(document)?;
+        let scenario = study.first();
+        if document.root().has(DURATION) || scenario.trace_end_ns().is_some() {
+            return Ok(study);
+        }
+        let keys: &[&str] = if scenario.faults.is_empty() {
+            &[POLICY, FAULTS]
+        } else {
+            &[POLICY]
+        };
+        let duration_ns = self.find_longest_duration_ns(values, keys);
+        if duration_ns <= scenario.duration_ns {
+            return Ok(study);
+        }
+        document.set(document.pin_fault_starts(scenario));
+        document.set([assign_duration(duration_ns)]);
+        self.resolve(document)
+    }
+
+    /// Returns the longest duration that results from trying every value of `keys`, while the other
+    /// axes stay at `values`. Returns 0 if the sweep does not vary `keys`.
+    fn find_longest_duration_ns(&mut self, values: &[usize], keys: &[&str]) -> Nanos {
+        let combinations = vary_keys(self.file, values, keys);
+        if combinations.len() == 1 {
+            return 0;
+        }
+        if let Some(longest_ns) = self.longest_durations_ns.get(&combinations) {
+            return *longest_ns;
+        }
+
+        let mut longest_ns = 0;
+        for values in &combinations {
+            let document = self.apply(values).document;
+            // Ignore errors here, because `expand` reports them.
+            if let Ok(study) = self.resolve(&document) {
+                longest_ns = longest_ns.max(study.first().duration_ns);
+            }
+        }
+
+        self.longest_durations_ns.insert(combinations, longest_ns);
+        longest_ns
+    }
+}
+
+/// Returns the assignment that sets the duration to exactly `ns`.
+pub(super) fn assign_duration(ns: Nanos) -> Assignment {
+    (DURATION.to_owned(), format!("{ns}ns").into())
+}
+
+/// Returns the value indices of all combinations that differ from `values` at most in the axes that
+/// set one of `keys`.
+fn vary_keys(file: &SweepFile, values: &[usize], keys: &[&str]) -> Vec<Vec<usize>> {
+    let mut combinations = vec![values.to_vec()];
+    for (index, axis) in file.axes.iter().enumerate() {
+        if axis.keys.iter().any(|varied| keys.contains(&&*varied.key)) {
+            for earlier in std::mem::take(&mut combinations) {
+                for value in 0..axis.keys[0].values.len() {
+                    let mut combination = earlier.clone();
+                    combination[index] = value;
+                    combinations.push(combination);
+                }
+            }
+        }
+    }
+    combinations
+}
