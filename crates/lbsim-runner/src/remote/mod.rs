@@ -4,21 +4,22 @@
 //! results directory. Its result is a [journal](crate::store::journal). Another program, such as SSH or
 //! Dask, carries both, chooses the worker and retries.
 
+mod receiver;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering::Relaxed;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, CustomPolicy};
 
-use crate::execute::{Executor, Progress};
+pub use self::receiver::Receiver;
+use crate::execute::Executor;
 use crate::plan::identity::ENGINE;
-use crate::plan::{Plan, RunId};
-use crate::store::StoredRun;
-use crate::store::journal::{Journal, Retention, parse_line};
+use crate::plan::RunId;
+use crate::store::journal::{Journal, Retention};
 use crate::study::load::Loader;
 use crate::sweep::{Inputs, Part, Sweep};
 use crate::util::digest::file_digest;
@@ -45,15 +46,9 @@ pub struct Batch {
 /// Splits the runs `ids` of `sweep` into batches. If there are enough runs, each of the `workers`
 /// gets at least one batch.
 pub fn split(sweep: &Sweep, ids: &[RunId], workers: usize) -> Vec<Batch> {
-    let plan = &sweep.plan;
-    let costs_ns: Vec<_> = ids.iter().map(|id| cost_ns(plan, *id)).collect();
+    let costs_ns: Vec<_> = ids.iter().map(|id| sweep.plan.job(*id).cost_ns).collect();
     let ranges = group_by_cost(&costs_ns, workers).into_iter();
     ranges.map(|range| Batch::new(sweep, &ids[range])).collect()
-}
-
-/// Returns the estimated time of a run.
-fn cost_ns(plan: &Plan, id: RunId) -> u64 {
-    plan.spec(id).job.cost_ns
 }
 
 /// Returns the indices of the runs of each batch, given the cost of each run in descending order.
@@ -76,71 +71,6 @@ fn group_by_cost(costs_ns: &[u64], workers: usize) -> Vec<Range<usize>> {
         }
     }
     batches
-}
-
-/// Checks the runs that workers return, and saves them.
-pub struct Receiver<'a> {
-    plan: &'a Plan,
-    journal: &'a Journal,
-    progress: &'a Progress,
-    /// The runs that have not been saved yet, by their keys in the journal.
-    pub missing: BTreeMap<String, RunId>,
-    /// The number of runs that had a valid checksum, but were refused as malformed.
-    pub malformed: u64,
-}
-
-impl<'a> Receiver<'a> {
-    /// Creates a receiver for the runs `ids` of `plan`. In `progress`, all other runs count as finished.
-    pub fn new(
-        plan: &'a Plan,
-        ids: &[RunId],
-        journal: &'a Journal,
-        progress: &'a Progress,
-    ) -> Self {
-        progress.runs.store(plan.run_count(), Relaxed);
-        progress
-            .finished
-            .store(plan.run_count() - ids.len() as u64, Relaxed);
-
-        let mut missing = BTreeMap::new();
-        for &id in ids {
-            missing.insert(plan.run_key(id), id);
-            progress.cost_ns.fetch_add(cost_ns(plan, id), Relaxed);
-        }
-        Self {
-            plan,
-            journal,
-            progress,
-            missing,
-            malformed: 0,
-        }
-    }
-
-    /// Saves a line of a worker's output if it is a well-formed run that is still missing. Skips any
-    /// other line, such as a duplicate or the greeting of a remote shell.
-    ///
-    /// # Errors
-    /// Fails if the journal cannot be written.
-    pub fn receive(&mut self, line: &[u8]) -> Result<(), StoreError> {
-        let Some((key, value)) = parse_line(line) else {
-            return Ok(());
-        };
-        let Some(&id) = self.missing.get(key) else {
-            return Ok(());
-        };
-        if StoredRun::decode(value, self.plan, id).is_none() {
-            self.malformed += 1;
-            return Ok(());
-        }
-
-        self.journal.append_json(key, value)?;
-        self.missing.remove(key);
-        self.progress.finished.fetch_add(1, Relaxed);
-        self.progress
-            .done_ns
-            .fetch_add(cost_ns(self.plan, id), Relaxed);
-        Ok(())
-    }
 }
 
 impl Batch {

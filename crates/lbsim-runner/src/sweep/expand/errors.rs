@@ -6,10 +6,10 @@ use sim_core::config::{ConfigError, ErrorMessage, Origin};
 use sim_core::settings::did_you_mean;
 use sim_core::util::format::unique;
 
-use super::changes::{Change, sweep_error};
-use super::file::SweepFile;
-use super::grid::PolicyMatch;
 use crate::study::POLICY;
+use crate::sweep::changes::{Change, sweep_error};
+use crate::sweep::file::SweepFile;
+use crate::sweep::file::grid::PolicyMatch;
 
 /// The maximum number of distinct scenario errors that are reported for a sweep.
 const MAX_ERRORS: usize = 50;
@@ -24,7 +24,7 @@ struct RepeatedError {
 
 /// Collects the errors in a sweep's rules and in the scenarios of its points, while the plan is
 /// built. An error that occurs in several combinations is reported once.
-pub(super) struct ErrorList<'f> {
+pub(crate) struct ErrorList<'f> {
     file: &'f SweepFile,
     /// Whether the `include` and `exclude` rules name only keys and values that exist. Invalid
     /// rules drop no points, so that the errors of all points are found.
@@ -73,7 +73,7 @@ impl<'f> ErrorList<'f> {
 
     /// Returns whether the rules may keep a point of a combination, so that its scenario must be
     /// resolved. `axis_labels` holds the combination's policies, if an axis sets them.
-    pub(super) fn keeps_any_policy(
+    pub(crate) fn keeps_any_policy(
         &mut self,
         values: &[usize],
         axis_labels: Option<&[String]>,

@@ -4,7 +4,10 @@
 //! `--balancers 4,8`, is an axis of the sweep. The changes apply in order, starting with those of
 //! the sweep file.
 //!
-//! [`apply`](super::apply) decides what happens if one change undoes another.
+//! [`apply`] decides what happens if one change undoes another.
+
+pub(super) mod apply;
+mod policy_tables;
 
 use serde::{Deserialize, Serialize};
 use sim_core::config::{ConfigError, ErrorMessage, Origin};

@@ -15,10 +15,10 @@ use sim_core::settings::{
     join, list, parse_file, path_covers, split_key, text,
 };
 
-use super::changes::{Change, Changes, sweep_error};
-use super::file::{Axis, PointRule, SweepFile, forbidden_reason};
-use super::values::{RANGE_SYNTAX, expand_range, parse_value};
+use super::{Axis, PointRule, SweepFile, forbidden_reason};
 use crate::study::metric_hints::suggest_metrics;
+use crate::sweep::changes::{Change, Changes, sweep_error};
+use crate::sweep::values::{RANGE_SYNTAX, expand_range, parse_value};
 use crate::util::error::ConfigResult;
 
 /// Scenario keys that may appear at the top level of a sweep file and apply to every point.

@@ -9,7 +9,7 @@ use sim_core::settings::overrides::UNSET;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Override, TomlNode, Value, join, split_key};
 
-use super::changes::{Change, SET};
+use super::{Change, SET};
 use crate::study::{Document, POLICY};
 
 /// What the scenario file and the overrides of one point say about the tables in `[policy]`.

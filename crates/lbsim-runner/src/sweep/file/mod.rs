@@ -1,11 +1,15 @@
 //! A sweep file: the base scenario, the axes, and the rules that select points.
 
+pub(super) mod grid;
+pub(super) mod parse;
+mod policy_labels;
+
 use sim_core::config::ConfigError;
 use sim_core::metrics::columns::Metric;
 use sim_core::settings::{BUILT_IN, Location, TomlNode, Value, path_covers};
 
+use self::policy_labels::policy_labels;
 use super::changes::{Change, Changes, VARIANT};
-use super::policy_labels::policy_labels;
 use crate::study::POLICY;
 
 /// A parsed sweep file.

@@ -1,15 +1,18 @@
 //! Resolves the scenario of each combination of axis values, and turns it into points.
 
+pub(super) mod combination;
+mod errors;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sim_core::config::ConfigError;
 use sim_core::util::time::Nanos;
 
-use super::apply::{Applied, LeftOut};
-use super::combination::apply_point;
+use self::combination::apply_point;
+use self::errors::ErrorList;
+use super::changes::apply::{Applied, LeftOut};
 use super::draft::{Base, Draft};
-use super::errors::ErrorList;
 use super::file::SweepFile;
 use crate::plan::PlannedPoint;
 use crate::study::audit::{SettingsAudit, TraceMismatch};

@@ -19,8 +19,8 @@ use sim_core::settings::overrides::expand_index;
 use sim_core::settings::prelude::ON;
 use sim_core::settings::{Override, Value, join, path_covers};
 
-use super::changes::{Change, Changes, SET, is_unset};
 use super::policy_tables::PolicyTables;
+use super::{Change, Changes, SET, is_unset};
 use crate::study::audit::IgnoredKey;
 use crate::study::leaves::{find, list_leaves};
 use crate::study::{DESIGN, Document};
@@ -31,7 +31,7 @@ impl Changes {
     ///
     /// For each change, `values` holds the index of the value to apply, or `None` to skip the
     /// change.
-    pub(super) fn apply(&self, scenario: &Document, values: &[Option<usize>]) -> Applied {
+    pub(crate) fn apply(&self, scenario: &Document, values: &[Option<usize>]) -> Applied {
         let mut point = PointChanges {
             changes: &self.0,
             values: values.to_vec(),
@@ -84,7 +84,7 @@ impl Changes {
 
     /// Creates the error for a change that loses a conflict in every point, and so never takes
     /// effect.
-    pub(super) fn error(&self, conflict: &Conflict) -> ConfigError {
+    pub(crate) fn error(&self, conflict: &Conflict) -> ConfigError {
         let change = &self.0[conflict.loser];
         let explicit = match &change.values[..] {
             [_] => change.describe(0),
@@ -95,7 +95,7 @@ impl Changes {
 
     /// Converts `conflict` to an `IgnoredKey`, which tells the user which option or key was left
     /// out of a point, and why.
-    pub(super) fn ignored_key(&self, conflict: &Conflict) -> IgnoredKey {
+    pub(crate) fn ignored_key(&self, conflict: &Conflict) -> IgnoredKey {
         IgnoredKey {
             key: self.0[conflict.loser].name().to_owned(),
             cause: conflict.winner.clone(),
@@ -109,7 +109,7 @@ fn contradiction(change: &Change, explicit: &str, other: &str) -> ConfigError {
 }
 
 /// The result of applying the sweep file and the command line to the scenario of one point.
-pub(super) struct Applied {
+pub(crate) struct Applied {
     pub document: Document,
     /// The keys that were lost because a later option replaced the whole table around them.
     pub replaced: Vec<IgnoredKey>,
@@ -121,7 +121,7 @@ pub(super) struct Applied {
 /// An option or sweep key that is left out of one point of a sweep, because it contradicts an axis
 /// value of that point. For example, `heartbeat.interval=1s` contradicts `heartbeat=off`.
 #[derive(Clone, Debug)]
-pub(super) struct Conflict {
+pub(crate) struct Conflict {
     /// The index in [`Changes`] of the change that is left out.
     pub loser: usize,
     /// The axis value that wins the conflict, as a user would type it: `--design gossip`.
@@ -381,7 +381,7 @@ fn is_kept(explicit: &Value, actual: &Value) -> bool {
 /// Tracks the changes that have been left out of every point so far. Holds `None` until the first
 /// point is recorded.
 #[derive(Default)]
-pub(super) struct LeftOut(Option<Vec<Conflict>>);
+pub(crate) struct LeftOut(Option<Vec<Conflict>>);
 
 impl LeftOut {
     /// Records the changes that are left out of one more point.

@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use super::apply::Applied;
-use super::changes::{Change, TRAFFIC, VARIANT};
-use super::file::{Axis, SweepFile};
-use super::values::{Quantity, Unit};
 use crate::study::Document;
+use crate::sweep::changes::apply::Applied;
+use crate::sweep::changes::{Change, TRAFFIC, VARIANT};
+use crate::sweep::file::{Axis, SweepFile};
+use crate::sweep::values::{Quantity, Unit};
 
 /// The range of factors by which the axis [`TRAFFIC`] may multiply the load.
 const TRAFFIC_FACTORS: RangeInclusive<f64> = 1e-3..=1e3;
@@ -15,7 +15,7 @@ const TRAFFIC_FACTORS: RangeInclusive<f64> = 1e-3..=1e3;
 /// values.
 ///
 /// `values` holds the index of the value on each axis.
-pub(super) fn apply_point(file: &SweepFile, base: &Document, values: &[usize]) -> Applied {
+pub(crate) fn apply_point(file: &SweepFile, base: &Document, values: &[usize]) -> Applied {
     let indices: Vec<_> = file
         .changes
         .iter()

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sim_core::config::{ConfigError, ErrorMessage};
 
-use super::changes::{Change, sweep_error};
-use super::file::{PointRule, SweepFile};
+use super::{PointRule, SweepFile};
 use crate::plan::PlannedPoint;
 use crate::study::POLICY;
+use crate::sweep::changes::{Change, sweep_error};
 use crate::util::error::ConfigResult;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
@@ -21,7 +21,7 @@ const MAX_EXAMPLES: usize = 5;
 
 /// How to evaluate a rule's condition on `policy` for a point.
 #[derive(Clone, Copy)]
-pub(super) enum PolicyMatch<'a> {
+pub(crate) enum PolicyMatch<'a> {
     /// The point's policy has this label, which the condition must list.
     Label(&'a str),
     /// The point's policy is not known yet, and the condition counts as met.
@@ -43,7 +43,7 @@ impl PolicyMatch<'_> {
 
 impl SweepFile {
     /// Returns the combinations in `only`, or else all of them. Fails if the sweep has too many.
-    pub(super) fn combinations(&self, only: Option<&BTreeSet<u64>>) -> ConfigResult<Vec<u64>> {
+    pub(crate) fn combinations(&self, only: Option<&BTreeSet<u64>>) -> ConfigResult<Vec<u64>> {
         let count = self.combination_count()?;
         Ok(match only {
             Some(only) => only.range(..count).copied().collect(),
@@ -96,14 +96,14 @@ impl SweepFile {
 
     /// Returns the labels of the policies in a combination, or `None` if no axis varies the policy.
     /// `values` holds the index of the combination's value on each axis.
-    pub(super) fn policies(&self, values: &[usize]) -> Option<&[String]> {
+    pub(crate) fn policies(&self, values: &[usize]) -> Option<&[String]> {
         let mut axes = self.axes.iter().zip(values);
         axes.find_map(|(axis, value)| axis.policies.as_ref()?.get(*value).map(Vec::as_slice))
     }
 
     /// Returns whether a point meets all conditions of `rule`. `value_indices` holds the index of the
     /// point's value on each axis.
-    pub(super) fn matches(
+    pub(crate) fn matches(
         &self,
         rule: &PointRule,
         value_indices: &[usize],
@@ -138,7 +138,7 @@ impl SweepFile {
 
     /// Returns whether the `include` and `exclude` rules keep a point. If `policy` is `None`,
     /// returns whether the rules could keep the combination `values` with some policy.
-    pub(super) fn keeps(&self, values: &[usize], policy: Option<&str>) -> bool {
+    pub(crate) fn keeps(&self, values: &[usize], policy: Option<&str>) -> bool {
         let any_matches = |rules: &[PointRule], if_unknown| {
             let policy = policy.map_or(if_unknown, PolicyMatch::Label);
             rules.iter().any(|rule| self.matches(rule, values, policy))
@@ -154,7 +154,7 @@ impl SweepFile {
     /// # Errors
     /// Fails if the rule is ambiguous. Also fails if the rule matches no point, unless
     /// [`Self::is_narrowed`] is set.
-    pub(super) fn set_baselines(&self, points: &mut [PlannedPoint]) -> ConfigResult<()> {
+    pub(crate) fn set_baselines(&self, points: &mut [PlannedPoint]) -> ConfigResult<()> {
         let Some(rule) = &self.baseline else {
             return Ok(());
         };

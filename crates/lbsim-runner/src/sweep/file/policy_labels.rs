@@ -3,9 +3,9 @@
 use sim_core::settings::{TomlNode, Value};
 use sim_core::util::format::disambiguate;
 
-use super::changes::Change;
-use super::values::flatten_settings;
 use crate::study::POLICY;
+use crate::sweep::changes::Change;
+use crate::sweep::values::flatten_settings;
 
 /// One policy in a value of the `policy` axis, such as `{ two_choices = { choices = 3 } }`.
 struct PolicyVariant<'f> {
