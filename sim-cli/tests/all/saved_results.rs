@@ -189,3 +189,21 @@ fn a_single_scenario_removes_no_run_of_a_sweep() {
         assert_eq!(sandbox.journal("out").len(), 2 + 1, "{commands:?}");
     }
 }
+
+#[test]
+fn a_sweep_does_not_reuse_the_runs_of_a_league_which_have_no_baseline() {
+    let league = "base = 'fleets'\nreplications = 1\naxes.fleet = [6]\nset.policy = 'round_robin'";
+    let sandbox = Sandbox::with_files(&[("league.toml", league)]);
+    let sweep = "sweep fleet-6 --policy round_robin --seed 6,7 --replications 1";
+
+    sandbox.run_quietly("sweep league.toml --out shared");
+    sandbox.run_quietly(&format!("{sweep} --out shared"));
+    sandbox.run_quietly(&format!("{sweep} --out own"));
+    assert_eq!(
+        sandbox.table("shared/runs.csv"),
+        sandbox.table("own/runs.csv")
+    );
+
+    // The journal now has two results for one key, which must not count as a conflict.
+    sandbox.run_quietly("sweep league.toml --out shared");
+}

@@ -17,7 +17,7 @@ use sim_core::util::format::pluralize;
 use super::journal::{Journal, Retention, list, read, read_first_value};
 use crate::execute::{Cost, Run, Runs};
 use crate::plan::identity::ENGINE;
-use crate::plan::{Keep, Plan, RunId, Shard};
+use crate::plan::{Job, Keep, Plan, RunId, Shard};
 use crate::util::error::StoreError;
 
 /// The runs of a plan that earlier commands have saved.
@@ -166,6 +166,13 @@ fn has_all_values(metrics: &RunMetrics, scenario: &Scenario) -> bool {
         && metrics.incident.as_deref().is_none_or(is_complete_incident)
 }
 
+/// Returns whether `metrics` comes with a baseline if and only if `job` simulates one. The key of a
+/// run does not tell, and a league measures the same scenario without its baseline.
+fn has_baseline_of(metrics: &RunMetrics, job: &Job) -> bool {
+    let incident = metrics.incident.as_deref();
+    incident.is_none_or(|incident| incident.baseline.is_some() == job.has_baseline)
+}
+
 /// Returns whether `incident` has its whole timeline, and a count of bad requests for each limit.
 fn is_complete_incident(incident: &IncidentResult) -> bool {
     let spans = [
@@ -197,7 +204,8 @@ impl StoredRun {
 
         let mut details = None;
         if let Ok(metrics) = &stored.outcome {
-            if !has_all_values(metrics, &plan.spec(id).scenario) {
+            let spec = plan.spec(id);
+            if !has_all_values(metrics, &spec.scenario) || !has_baseline_of(metrics, &spec.job) {
                 return None;
             }
             if plan.needs.keep != Keep::Metrics {
