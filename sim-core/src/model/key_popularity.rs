@@ -223,7 +223,6 @@ mod tests {
     /// Runs a chi-square test over all keys, for exponents on both sides of 1. Keys that are
     /// expected fewer than 10 times are pooled.
     #[test]
-    #[cfg_attr(unoptimized, ignore = "slow")]
     fn keys_have_their_exact_probabilities() {
         const DRAWS: u32 = 400_000;
         for (number, (count, exponent)) in (0..).zip([

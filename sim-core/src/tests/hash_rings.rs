@@ -27,7 +27,6 @@ fn measure_imbalance(policy: &str) -> f64 {
 /// With 16 points per server, a share is the sum of 16 gaps, which gives 1 / sqrt(16). With the nearest
 /// point, it is the sum of 32 half gaps, which gives 1 / sqrt(32). A real HAProxy 2.6 had 0.176.
 #[test]
-#[cfg_attr(unoptimized, ignore = "slow")]
 fn the_nearest_point_halves_the_variance_of_the_shares() {
     for (policy, expected) in [
         ("'haproxy_consistent_hash'", 0.177),

@@ -15,7 +15,6 @@ use crate::util::time::seconds;
 const MAX_REQUESTS: f64 = 20_000.0;
 
 #[test]
-#[cfg_attr(unoptimized, ignore = "slow")]
 fn behavior_cases_have_the_same_results_if_all_requests_are_stored() {
     let mut scenarios = behavior::scenarios(if is_complete() { 1 } else { 5 });
     scenarios.retain(|scenario| {

@@ -201,7 +201,6 @@ mod tests {
     use crate::util::ziggurat::*;
 
     #[test]
-    #[cfg_attr(unoptimized, ignore = "slow")]
     fn samples_follow_their_distributions() {
         let mut stream = stream(11, 0, Purpose::Work, 0);
         let exponential = Exponential::default();

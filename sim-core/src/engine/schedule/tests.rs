@@ -67,7 +67,6 @@ fn schedules_with_every_system_have_no_ambiguity() {
 }
 
 #[test]
-#[cfg_attr(unoptimized, ignore = "slow")]
 fn every_system_gives_the_same_result_on_several_threads() {
     let pool = rayon::ThreadPoolBuilder::new().num_threads(3).build();
     let pool = pool.expect("threads");

@@ -477,7 +477,6 @@ mod tests {
         /// Compares with an unsorted list while weights change and servers, often many, become
         /// ineligible.
         #[test]
-        #[cfg_attr(unoptimized, ignore = "slow")]
         fn the_earliest_deadline_is_selected(
             weights in proptest::collection::vec(any_weight(), 1..40),
             changes in proptest::collection::vec(any_change(), 1..60),

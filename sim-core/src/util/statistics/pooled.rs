@@ -267,7 +267,6 @@ mod tests {
 
     /// The mean of the p99 values of these runs is 18% too low.
     #[test]
-    #[cfg_attr(unoptimized, ignore = "slow")]
     fn intervals_of_many_tiny_runs_contain_the_true_percentile() {
         let exact_ms = 10.0 + 10.0 * libm::log(100.0);
         let is_covered = |seed: &u64| {
