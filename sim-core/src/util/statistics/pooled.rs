@@ -15,7 +15,7 @@
 use std::ops::RangeInclusive;
 
 use super::{CONFIDENCE, Interval, PairedDifference, student_t, variance};
-use crate::util::histogram::{LatencyHistogram, PackedHistogram};
+use crate::util::histogram::{PackedHistogram, bucket_at};
 use crate::util::time::{MILLISECOND, Nanos};
 
 /// More runs than this are treated in groups. The jackknife of a percentile is inconsistent if it
@@ -24,14 +24,15 @@ const MAX_GROUPS: usize = 20;
 
 /// The merged histograms of independent runs.
 pub(crate) struct PooledRuns {
-    /// The buckets from the shortest duration to the longest.
-    buckets: Vec<RangeInclusive<Nanos>>,
+    groups: Vec<Group>,
     max_ns: Nanos,
-    /// The number of durations up to and including each bucket.
-    total: Vec<u64>,
-    /// The same for each group of runs. Empty for a single run.
-    groups: Vec<Vec<u64>>,
+    /// The index of the highest bucket in use.
+    last_bucket: u64,
 }
+
+/// The merged histograms of some runs: the index of each bucket in use, and the number of durations up to
+/// and including that bucket.
+struct Group(Vec<(u64, u64)>);
 
 /// A percentile of [`PooledRuns`], or the difference of two. All values are in milliseconds.
 pub(crate) struct PooledQuantile {
@@ -43,72 +44,37 @@ pub(crate) struct PooledQuantile {
     only_group: Vec<f64>,
 }
 
-/// Returns the number of durations in `histogram` up to and including each of `buckets`.
-fn cumulative_counts(histogram: &LatencyHistogram, buckets: &[RangeInclusive<Nanos>]) -> Vec<u64> {
-    let mut counts = Vec::with_capacity(buckets.len());
-    let mut sum = 0;
-    for bucket in buckets {
-        sum += histogram.count_in(bucket);
-        counts.push(sum);
-    }
-    counts
-}
+impl Group {
+    fn new<'h>(runs: impl Iterator<Item = &'h PackedHistogram>) -> Self {
+        let mut counts = Vec::new();
+        runs.for_each(|run| run.counts(&mut counts));
+        counts.sort_unstable();
 
-/// Deals the runs that are not empty to at most [`MAX_GROUPS`] groups in turn, and merges each group.
-fn merge_into_groups<'h>(
-    runs: impl IntoIterator<Item = &'h PackedHistogram>,
-) -> Vec<LatencyHistogram> {
-    let mut merged: Vec<LatencyHistogram> = Vec::new();
-    for (number, run) in runs.into_iter().filter(|run| !run.is_empty()).enumerate() {
-        match merged.get_mut(number % MAX_GROUPS) {
-            Some(group) => group.merge(&run.unpack()),
-            None => merged.push(run.unpack()),
+        let mut sum = 0;
+        for (_, count) in &mut counts {
+            sum += *count;
+            *count = sum;
         }
+        Self(counts)
     }
-    merged
-}
 
-/// Returns the consecutive buckets of `histogram` that cover `min_ns..=max_ns`, including empty ones.
-fn buckets_between(
-    histogram: &LatencyHistogram,
-    min_ns: Nanos,
-    max_ns: Nanos,
-) -> Vec<RangeInclusive<Nanos>> {
-    let mut buckets = vec![histogram.bucket(min_ns)];
-    while let Some(last) = buckets.last()
-        && *last.end() < max_ns
-    {
-        let next = histogram.bucket(last.end() + 1);
-        buckets.push(next);
+    /// Returns the number of durations up to and including `bucket`.
+    fn count_up_to(&self, bucket: u64) -> u64 {
+        let end = self.0.partition_point(|&(index, _)| index <= bucket);
+        self.0[..end].last().map_or(0, |&(_, count)| count)
     }
-    buckets
 }
 
 impl PooledRuns {
-    /// Merges the histograms that are not empty. Returns `None` if there is none.
+    /// Deals the histograms that are not empty to at most [`MAX_GROUPS`] groups in turn. Returns `None` if
+    /// there is none.
     pub(crate) fn new<'h>(runs: impl IntoIterator<Item = &'h PackedHistogram>) -> Option<Self> {
-        let merged = merge_into_groups(runs);
-
-        let min_ns = merged.iter().map(LatencyHistogram::min_ns).min()?;
-        let max_ns = merged.iter().map(LatencyHistogram::max_ns).max()?;
-        let buckets = buckets_between(&merged[0], min_ns, max_ns);
-
-        let mut groups: Vec<Vec<u64>> = merged
-            .iter()
-            .map(|histogram| cumulative_counts(histogram, &buckets))
-            .collect();
-        let total = (0..buckets.len())
-            .map(|bucket| groups.iter().map(|counts| counts[bucket]).sum())
-            .collect();
-        // A single run has no spread from which to estimate an error.
-        if groups.len() == 1 {
-            groups.clear();
-        }
-
+        let runs: Vec<_> = runs.into_iter().filter(|run| !run.is_empty()).collect();
+        let group = |first: usize| Group::new(runs[first..].iter().step_by(MAX_GROUPS).copied());
+        let groups: Vec<Group> = (0..runs.len().min(MAX_GROUPS)).map(group).collect();
         Some(Self {
-            buckets,
-            max_ns,
-            total,
+            max_ns: runs.iter().map(|run| run.max_ns()).max()?,
+            last_bucket: groups.iter().filter_map(|group| group.0.last()).max()?.0,
             groups,
         })
     }
@@ -116,20 +82,22 @@ impl PooledRuns {
     /// Returns the `q` quantile, for `q` in `(0, 1]`. Like that of a single run, its value is the
     /// upper end of a bucket, and at most the longest duration.
     pub(crate) fn quantile(&self, q: f64) -> PooledQuantile {
-        let (bucket, center_ms) = self.locate(q, |i| self.total[i]);
+        let total = |i: u64| -> u64 { self.groups.iter().map(|it| it.count_up_to(i)).sum() };
+        let (bucket, center_ms) = self.locate(q, total);
 
         let mut without_group = Vec::new();
         let mut only_group = Vec::new();
-        for group in &self.groups {
-            let (_, without_ms) = self.locate(q, |i| self.total[i] - group[i]);
-            let (_, only_ms) = self.locate(q, |i| group[i]);
+        // A single run has no spread from which to estimate an error.
+        for group in self.groups.iter().filter(|_| self.groups.len() > 1) {
+            let (_, without_ms) = self.locate(q, |i| total(i) - group.count_up_to(i));
+            let (_, only_ms) = self.locate(q, |i| group.count_up_to(i));
             without_group.push(without_ms - center_ms);
             only_group.push(only_ms - center_ms);
         }
 
         PooledQuantile {
             value: self.max_ns.min(*bucket.end()) as f64 / MILLISECOND as f64,
-            bucket_width: bucket_width_ns(bucket) / MILLISECOND as f64,
+            bucket_width: bucket_width_ns(&bucket) / MILLISECOND as f64,
             without_group,
             only_group,
         }
@@ -137,9 +105,9 @@ impl PooledRuns {
 
     /// Returns the bucket of the `q` quantile of a cumulative table, and the quantile in
     /// milliseconds. It is interpolated, because leaving out a run may move it less than a bucket.
-    fn locate(&self, q: f64, count_up_to: impl Fn(usize) -> u64) -> (&RangeInclusive<Nanos>, f64) {
-        let mut low = 0;
-        let mut high = self.total.len() - 1;
+    fn locate(&self, q: f64, count_up_to: impl Fn(u64) -> u64) -> (RangeInclusive<Nanos>, f64) {
+        let mut low: u64 = 0;
+        let mut high = self.last_bucket;
         let rank = q * count_up_to(high) as f64;
         while low < high {
             let middle = low.midpoint(high);
@@ -152,8 +120,8 @@ impl PooledRuns {
 
         let below = if low == 0 { 0 } else { count_up_to(low - 1) };
         let share_above = (count_up_to(low) as f64 - rank) / (count_up_to(low) - below) as f64;
-        let bucket = &self.buckets[low];
-        let ns = *bucket.end() as f64 - share_above * bucket_width_ns(bucket);
+        let bucket = bucket_at(low);
+        let ns = *bucket.end() as f64 - share_above * bucket_width_ns(&bucket);
         (bucket, ns / MILLISECOND as f64)
     }
 }
@@ -203,6 +171,7 @@ impl PooledQuantile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::util::histogram::LatencyHistogram;
     use crate::util::rng::{Purpose, RngExt, stream};
 
     fn run(latencies_ms: impl IntoIterator<Item = f64>) -> PackedHistogram {
