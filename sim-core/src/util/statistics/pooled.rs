@@ -15,7 +15,7 @@
 use std::ops::RangeInclusive;
 
 use super::{CONFIDENCE, Interval, PairedDifference, student_t, variance};
-use crate::util::histogram::{PackedHistogram, bucket_at};
+use crate::util::histogram::{BucketCount, PackedHistogram, bucket_range_ns};
 use crate::util::time::{MILLISECOND, Nanos};
 
 /// More runs than this are treated in groups. The jackknife of a percentile is inconsistent if it
@@ -30,9 +30,11 @@ pub(crate) struct PooledRuns {
     last_bucket: u64,
 }
 
-/// The merged histograms of some runs: the index of each bucket in use, and the number of durations up to
-/// and including that bucket.
-struct Group(Vec<(u64, u64)>);
+/// The merged histograms of some runs.
+struct Group {
+    /// Each bucket in use, with the number of durations up to and including that bucket.
+    cumulative: Vec<BucketCount>,
+}
 
 /// A percentile of [`PooledRuns`], or the difference of two. All values are in milliseconds.
 pub(crate) struct PooledQuantile {
@@ -45,54 +47,77 @@ pub(crate) struct PooledQuantile {
 }
 
 impl Group {
-    fn new<'h>(runs: impl Iterator<Item = &'h PackedHistogram>) -> Self {
-        let mut counts = Vec::new();
-        runs.for_each(|run| run.counts(&mut counts));
-        counts.sort_unstable();
+    fn merge<'h>(runs: impl Iterator<Item = &'h PackedHistogram>) -> Self {
+        let mut buckets = Vec::new();
+        for run in runs {
+            run.append_counts(&mut buckets);
+            // Merging after each run keeps the memory independent of the number of runs. The stable
+            // sort takes linear time here, because both parts are already in order.
+            buckets.sort_by_key(|bucket| bucket.index);
+            buckets.dedup_by(|next, kept| {
+                let is_same_bucket = next.index == kept.index;
+                if is_same_bucket {
+                    kept.count += next.count;
+                }
+                is_same_bucket
+            });
+        }
 
         let mut sum = 0;
-        for (_, count) in &mut counts {
-            sum += *count;
-            *count = sum;
+        for bucket in &mut buckets {
+            sum += bucket.count;
+            bucket.count = sum;
         }
-        Self(counts)
+        Self {
+            cumulative: buckets,
+        }
     }
 
-    /// Returns the number of durations up to and including `bucket`.
-    fn count_up_to(&self, bucket: u64) -> u64 {
-        let end = self.0.partition_point(|&(index, _)| index <= bucket);
-        self.0[..end].last().map_or(0, |&(_, count)| count)
+    /// Returns the number of durations up to and including the bucket with this index.
+    fn count_up_to(&self, index: u64) -> u64 {
+        let buckets = &self.cumulative;
+        let end = buckets.partition_point(|bucket| bucket.index <= index);
+        buckets[..end].last().map_or(0, |bucket| bucket.count)
     }
 }
 
 impl PooledRuns {
-    /// Deals the histograms that are not empty to at most [`MAX_GROUPS`] groups in turn. Returns `None` if
-    /// there is none.
+    /// Deals the histograms that are not empty to at most [`MAX_GROUPS`] groups in turn, and merges
+    /// each group. Returns `None` if all histograms are empty.
     pub(crate) fn new<'h>(runs: impl IntoIterator<Item = &'h PackedHistogram>) -> Option<Self> {
         let runs: Vec<_> = runs.into_iter().filter(|run| !run.is_empty()).collect();
-        let group = |first: usize| Group::new(runs[first..].iter().step_by(MAX_GROUPS).copied());
-        let groups: Vec<Group> = (0..runs.len().min(MAX_GROUPS)).map(group).collect();
+        let max_ns = runs.iter().map(|run| run.max_ns()).max()?;
+
+        let mut groups = Vec::new();
+        let mut last_bucket = 0;
+        for first in 0..runs.len().min(MAX_GROUPS) {
+            let group = Group::merge(runs[first..].iter().step_by(MAX_GROUPS).copied());
+            last_bucket = last_bucket.max(group.cumulative.last()?.index);
+            groups.push(group);
+        }
         Some(Self {
-            max_ns: runs.iter().map(|run| run.max_ns()).max()?,
-            last_bucket: groups.iter().filter_map(|group| group.0.last()).max()?.0,
             groups,
+            max_ns,
+            last_bucket,
         })
     }
 
     /// Returns the `q` quantile, for `q` in `(0, 1]`. Like that of a single run, its value is the
     /// upper end of a bucket, and at most the longest duration.
     pub(crate) fn quantile(&self, q: f64) -> PooledQuantile {
-        let total = |i: u64| -> u64 { self.groups.iter().map(|it| it.count_up_to(i)).sum() };
-        let (bucket, center_ms) = self.locate(q, total);
+        let (bucket, center_ms) = self.locate(q, |i| self.count_up_to(i));
 
         let mut without_group = Vec::new();
         let mut only_group = Vec::new();
         // A single run has no spread from which to estimate an error.
-        for group in self.groups.iter().filter(|_| self.groups.len() > 1) {
-            let (_, without_ms) = self.locate(q, |i| total(i) - group.count_up_to(i));
-            let (_, only_ms) = self.locate(q, |i| group.count_up_to(i));
-            without_group.push(without_ms - center_ms);
-            only_group.push(only_ms - center_ms);
+        if self.groups.len() > 1 {
+            for group in &self.groups {
+                let (_, without_ms) =
+                    self.locate(q, |i| self.count_up_to(i) - group.count_up_to(i));
+                let (_, only_ms) = self.locate(q, |i| group.count_up_to(i));
+                without_group.push(without_ms - center_ms);
+                only_group.push(only_ms - center_ms);
+            }
         }
 
         PooledQuantile {
@@ -101,6 +126,12 @@ impl PooledRuns {
             without_group,
             only_group,
         }
+    }
+
+    /// Returns the number of durations of all runs, up to and including the bucket with this index.
+    fn count_up_to(&self, index: u64) -> u64 {
+        let groups = self.groups.iter();
+        groups.map(|group| group.count_up_to(index)).sum()
     }
 
     /// Returns the bucket of the `q` quantile of a cumulative table, and the quantile in
@@ -120,7 +151,7 @@ impl PooledRuns {
 
         let below = if low == 0 { 0 } else { count_up_to(low - 1) };
         let share_above = (count_up_to(low) as f64 - rank) / (count_up_to(low) - below) as f64;
-        let bucket = bucket_at(low);
+        let bucket = bucket_range_ns(low);
         let ns = *bucket.end() as f64 - share_above * bucket_width_ns(&bucket);
         (bucket, ns / MILLISECOND as f64)
     }
