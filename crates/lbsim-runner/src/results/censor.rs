@@ -13,7 +13,7 @@ use sim_core::model::failure::RequestOutcome;
 use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
-use crate::results::Point;
+use super::point::Point;
 
 /// A latency counts as equal to a timeout if the two differ by at most this fraction. The tolerance
 /// allows for the width of a bucket in the latency histogram.
@@ -114,6 +114,29 @@ impl Reading {
     /// bound, or it is a latency that does not measure successful responses.
     pub const fn is_censored(&self) -> bool {
         self.estimate.is_lower_bound || self.is_upper_bound || self.no_response.is_some()
+    }
+}
+
+impl Point {
+    /// Estimates a metric and its 95% confidence interval, and says whether the value is
+    /// [censored](crate::results::censor). Returns `None` if no run has a value.
+    ///
+    /// A percentile or a maximum is computed over all runs together. The downtime is the median of
+    /// the runs, and any other metric is their mean. If the queues keep growing, latencies and
+    /// waiting times are only lower bounds.
+    pub fn read<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Reading> {
+        let metric = metric.into();
+        Some(Censor::new(self).read(metric, self.estimate(metric)?))
+    }
+
+    /// Returns the value of a metric, or `None` if no run has a value.
+    ///
+    /// Also returns `None` if the value is [censored](crate::results::censor): the true value may be worse,
+    /// as when the queues are still growing at the end of a run. [`Self::read`] returns such values
+    /// too.
+    pub fn mean<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<f64> {
+        let reading = self.read(metric)?;
+        (!reading.is_censored()).then_some(reading.estimate.mean)
     }
 }
 
@@ -333,9 +356,9 @@ impl<'p> Censor<'p> {
                 Some(_) => MetricId::AfterwardErrorRate,
                 None => MetricId::ErrorRate,
             };
-            let index = MetricIndex::resolve(scenario, id.into());
-            let is_too_low = index
-                .and_then(|index| index.estimate(self.point.run_metrics()))
+            let is_too_low = self
+                .point
+                .estimate(id.into())
                 .is_some_and(|rate| {
                     rate.high().unwrap_or(rate.mean) < scenario.unavoidable_error_rate()
                 });

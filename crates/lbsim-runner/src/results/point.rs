@@ -16,7 +16,6 @@ use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::statistics::{CONFIDENCE, Interval, PairedDifference, mean_interval};
 use sim_core::util::time::Nanos;
 
-use super::censor::{Censor, Reading};
 use crate::execute::{Run, Runs};
 use crate::plan::{Plan, RunId};
 use crate::study::Study;
@@ -114,34 +113,19 @@ impl Point {
         self.runs.len() - self.run_metrics().count()
     }
 
-    /// Estimates a metric and its 95% confidence interval, and says whether the value is
-    /// [censored](crate::results::censor). Returns `None` if no run has a value.
+    /// Estimates a metric and its 95% confidence interval. Returns `None` if no run has a value.
     ///
     /// A percentile or a maximum is computed over all runs together. The downtime is the median of
-    /// the runs, and any other metric is their mean. If the queues keep growing, latencies and
-    /// waiting times are only lower bounds.
-    pub fn read<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Reading> {
-        let metric = metric.into();
-        let estimate =
-            MetricIndex::resolve(&self.scenario, metric)?.estimate(self.run_metrics())?;
-        Some(Censor::new(self).read(metric, estimate))
-    }
-
-    /// Returns the value of a metric, or `None` if no run has a value.
-    ///
-    /// Also returns `None` if the value is [censored](crate::results::censor): the true value may be worse,
-    /// as when the queues are still growing at the end of a run. [`Self::read`] returns such values
-    /// too.
-    pub fn mean<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<f64> {
-        let reading = self.read(metric)?;
-        (!reading.is_censored()).then_some(reading.estimate.mean)
+    /// the runs, and any other metric is their mean.
+    pub(super) fn estimate(&self, metric: MetricRef<'_>) -> Option<Interval> {
+        MetricIndex::resolve(&self.scenario, metric)?.estimate(self.run_metrics())
     }
 
     /// Returns the value of a metric, even if it is [censored](crate::results::censor), which means that the
     /// true value may be worse. Returns 0 if no run has a value.
     pub fn observed<'a>(&self, metric: impl Into<MetricRef<'a>>) -> f64 {
-        self.read(metric)
-            .map_or(0.0, |reading| reading.estimate.mean)
+        self.estimate(metric.into())
+            .map_or(0.0, |estimate| estimate.mean)
     }
 
     /// Returns the value of a metric in each run that has a value.
