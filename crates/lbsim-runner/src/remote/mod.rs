@@ -17,8 +17,8 @@ use sim_core::config::{Arrivals, CustomPolicy};
 
 pub use self::receiver::Receiver;
 use crate::execute::Executor;
-use crate::plan::identity::ENGINE;
 use crate::plan::RunId;
+use crate::plan::identity::ENGINE;
 use crate::store::journal::{Journal, Retention};
 use crate::study::load::Loader;
 use crate::sweep::{Inputs, Part, Sweep};

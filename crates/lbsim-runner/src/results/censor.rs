@@ -356,12 +356,9 @@ impl<'p> Censor<'p> {
                 Some(_) => MetricId::AfterwardErrorRate,
                 None => MetricId::ErrorRate,
             };
-            let is_too_low = self
-                .point
-                .estimate(id.into())
-                .is_some_and(|rate| {
-                    rate.high().unwrap_or(rate.mean) < scenario.unavoidable_error_rate()
-                });
+            let is_too_low = self.point.estimate(id.into()).is_some_and(|rate| {
+                rate.high().unwrap_or(rate.mean) < scenario.unavoidable_error_rate()
+            });
             !scenario.replays_whole_trace() && (is_too_low || self.has_growing_queues())
         })
     }

@@ -72,7 +72,7 @@ fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Result
     }
 
     let loader = Loader::new(Path::new(""), custom);
-    let sweep = Sweep::new(inputs, loader).map_err(|SweepErrors { errors, .. }| {
+    let sweep = Sweep::restore(inputs, loader).map_err(|SweepErrors { errors, .. }| {
         let error = errors.first().map(ToString::to_string).unwrap_or_default();
         refused(&format!(
             "was written by an incompatible build of lbsim: {error}"

@@ -65,6 +65,15 @@ impl Base {
     }
 }
 
+/// Where to find the text of the base scenario that a sweep file names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum BaseSource {
+    /// In the file that the key `base` names.
+    File,
+    /// In [`Inputs::scenario`], because the sweep has been planned before.
+    Inputs,
+}
+
 /// A sweep whose files have been read, but whose points are not resolved yet.
 pub(super) struct Draft {
     pub inputs: Inputs,
@@ -77,9 +86,13 @@ pub(super) struct Draft {
 
 impl Draft {
     /// Parses the sweep file in `inputs`, if there is one, and the base scenario.
-    pub fn read(mut inputs: Inputs, mut loader: Loader) -> Result<Self, SweepErrors> {
+    pub fn read(
+        mut inputs: Inputs,
+        base_source: BaseSource,
+        mut loader: Loader,
+    ) -> Result<Self, SweepErrors> {
         let mut errors = Vec::new();
-        match read_files(&mut inputs, &mut loader, &mut errors) {
+        match read_files(&mut inputs, base_source, &mut loader, &mut errors) {
             Ok((file, base)) => Ok(Self {
                 inputs,
                 loader,
@@ -108,6 +121,7 @@ impl Draft {
 /// scenario. Adds to `errors` those that do not prevent further checks.
 fn read_files(
     inputs: &mut Inputs,
+    base_source: BaseSource,
     loader: &mut Loader,
     errors: &mut Vec<ConfigError>,
 ) -> ConfigResult<(SweepFile, Base)> {
@@ -132,8 +146,7 @@ fn read_files(
         return Ok((file, base));
     }
 
-    // A sweep that is planned again from saved results already has its base scenario.
-    if inputs.scenario.is_empty() {
+    if base_source == BaseSource::File {
         inputs.scenario = read_base(&loader.path).map_err(|problem| {
             errors.push(sweep_error("base", Some(place), ErrorMessage::new(problem)));
             errors.clone()

@@ -27,8 +27,7 @@ pub struct Inputs {
     pub verb: Verb,
     /// Text of the sweep file, if there is one.
     pub sweep: Option<String>,
-    /// Text of the scenario file. For a sweep file, planning reads it unless it is already here.
-    /// A league has none.
+    /// Text of the scenario file, or of the base scenario of the sweep file. A league has none.
     pub scenario: String,
     /// Name of the scenario file, without its directory. The scenario key `name` takes its default
     /// from this name.
