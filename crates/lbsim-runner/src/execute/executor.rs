@@ -1,12 +1,13 @@
 //! Schedules runs on threads within a memory budget.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use crate::plan::Job;
+use crate::plan::{Job, RunId};
 use crate::util::memory::AvailableMemory;
 
 /// The maximum number of threads of an executor. More threads would not speed up any run.
@@ -45,8 +46,8 @@ pub struct Progress {
 
 impl Progress {
     /// Adds `jobs` to the total work.
-    fn add_scheduled(&self, jobs: &[Job]) {
-        let cost_ns: u64 = jobs.iter().map(|job| job.cost_ns).sum();
+    fn add_scheduled(&self, jobs: &BTreeMap<RunId, Job>) {
+        let cost_ns: u64 = jobs.values().map(|job| job.cost_ns).sum();
         self.runs.fetch_add(jobs.len() as u64, Relaxed);
         self.cost_ns.fetch_add(cost_ns, Relaxed);
     }
@@ -82,18 +83,18 @@ impl Executor {
 
     /// Executes jobs, longest first, with as many in parallel as threads and memory allow.
     ///
-    /// `execute` runs one job on the given number of threads, and returns `None` if the job was
+    /// `execute` simulates one run on the given number of threads, and returns `None` if the run was
     /// stopped. `collect` receives each result on the calling thread.
     ///
     /// Returns true if all jobs finished, and false if they were stopped.
     ///
     /// # Errors
     /// Returns the first error from `execute` or `collect`. After an error, no further job starts.
-    pub fn run_jobs<T: Send, E: Send>(
+    pub(super) fn run_jobs<T: Send, E: Send>(
         &self,
-        jobs: Vec<Job>,
-        execute: impl Fn(Job, usize) -> Result<Option<T>, E> + Sync,
-        mut collect: impl FnMut(Job, T) -> Result<(), E>,
+        jobs: BTreeMap<RunId, Job>,
+        execute: impl Fn(RunId, usize) -> Result<Option<T>, E> + Sync,
+        mut collect: impl FnMut(RunId, T) -> Result<(), E>,
     ) -> Result<bool, E> {
         let workers = self.count_workers(&jobs);
         // Threads are used more efficiently on separate runs than within one run. A run therefore
@@ -105,12 +106,12 @@ impl Executor {
 
         // A job must report even a panic, or the loop below would wait for it forever.
         let (sender, results) = mpsc::channel();
-        let execute_and_send = |job: Job| {
+        let execute_and_send = |id: RunId| {
             let outcome = catch_unwind(AssertUnwindSafe(|| {
-                with_thread_pool(threads, || execute(job, threads))
+                with_thread_pool(threads, || execute(id, threads))
             }));
             sender
-                .send((job, outcome))
+                .send((id, outcome))
                 .expect("the results are received below");
         };
 
@@ -118,10 +119,10 @@ impl Executor {
             let mut all_finished = true;
             loop {
                 while !self.stop.load(Relaxed)
-                    && let Some(job) = queue.start_next()
+                    && let Some(id) = queue.start_next()
                 {
                     self.progress.running.fetch_add(1, Relaxed);
-                    let work = move || execute_and_send(job);
+                    let work = move || execute_and_send(id);
                     let has_own_thread =
                         workers > 1 && thread::Builder::new().spawn_scoped(scope, work).is_ok();
                     if !has_own_thread {
@@ -132,13 +133,13 @@ impl Executor {
                     return Ok(all_finished && queue.waiting.is_empty());
                 }
 
-                let (job, outcome) = results.recv().expect("each run sends its result");
-                queue.finish(&job);
+                let (id, outcome) = results.recv().expect("each run sends its result");
+                queue.finish(id);
                 self.progress.running.fetch_sub(1, Relaxed);
                 self.progress.finished.fetch_add(1, Relaxed);
 
                 match self.propagate_panic(outcome)? {
-                    Some(result) => collect(job, result)?,
+                    Some(result) => collect(id, result)?,
                     None => all_finished = false,
                 }
             }
@@ -154,8 +155,8 @@ impl Executor {
     }
 
     /// Returns how many of `jobs` can run in parallel at most, given the threads and the memory.
-    fn count_workers(&self, jobs: &[Job]) -> usize {
-        let smallest_bytes = jobs.iter().map(|job| job.bytes).min().unwrap_or(0).max(1);
+    fn count_workers(&self, jobs: &BTreeMap<RunId, Job>) -> usize {
+        let smallest_bytes = jobs.values().map(|job| job.bytes).min().unwrap_or(0).max(1);
         let jobs_in_memory =
             usize::try_from(self.memory_bytes / smallest_bytes).unwrap_or(usize::MAX);
         self.threads.min(jobs.len()).min(jobs_in_memory).max(1)
@@ -164,8 +165,9 @@ impl Executor {
 
 /// Decides which job starts next, within the limits on workers and memory.
 struct JobQueue {
-    /// The jobs that have not started, with the longest last.
-    waiting: Vec<Job>,
+    jobs: BTreeMap<RunId, Job>,
+    /// The runs that have not started, with the longest last.
+    waiting: Vec<RunId>,
     running: usize,
     max_running: usize,
     /// The estimated memory of the running jobs and of the results of the finished jobs.
@@ -174,11 +176,13 @@ struct JobQueue {
 }
 
 impl JobQueue {
-    fn new(mut jobs: Vec<Job>, max_running: usize, budget_bytes: u64) -> Self {
+    fn new(jobs: BTreeMap<RunId, Job>, max_running: usize, budget_bytes: u64) -> Self {
         // Equally long jobs start in the order of the plan.
-        jobs.sort_by_key(|job| (job.cost_ns, Reverse(job.id)));
+        let mut waiting: Vec<RunId> = jobs.keys().copied().collect();
+        waiting.sort_by_cached_key(|id| (jobs[id].cost_ns, Reverse(*id)));
         Self {
-            waiting: jobs,
+            jobs,
+            waiting,
             running: 0,
             max_running,
             used_bytes: 0,
@@ -188,23 +192,24 @@ impl JobQueue {
 
     /// Takes the longest job that can start now, and reserves a worker and memory for it. A job that
     /// exceeds the memory budget can still start, but only while no other job runs.
-    fn start_next(&mut self) -> Option<Job> {
+    fn start_next(&mut self) -> Option<RunId> {
         if self.running >= self.max_running {
             return None;
         }
 
         let free_bytes = self.budget_bytes.saturating_sub(self.used_bytes);
-        let fits = |job: &Job| job.bytes <= free_bytes || self.running == 0;
+        let fits = |id: &RunId| self.jobs[id].bytes <= free_bytes || self.running == 0;
         let index = self.waiting.iter().rposition(fits)?;
 
-        let job = self.waiting.remove(index);
+        let id = self.waiting.remove(index);
         self.running += 1;
-        self.used_bytes += job.bytes;
-        Some(job)
+        self.used_bytes += self.jobs[&id].bytes;
+        Some(id)
     }
 
     /// Releases the worker of a started job, and the memory that its result does not need.
-    const fn finish(&mut self, job: &Job) {
+    fn finish(&mut self, id: RunId) {
+        let job = &self.jobs[&id];
         self.running -= 1;
         self.used_bytes -= job.bytes.saturating_sub(job.retained_bytes);
     }
@@ -225,22 +230,25 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::plan::RunId;
 
     /// Creates one job for each pair of cost and memory.
-    fn jobs(sizes: &[(u64, u64)]) -> Vec<Job> {
-        let job = |(spec, &(cost_ns, bytes))| Job {
-            id: RunId {
+    fn jobs(sizes: &[(u64, u64)]) -> BTreeMap<RunId, Job> {
+        let mut jobs = BTreeMap::new();
+        for (spec, &(cost_ns, bytes)) in (0..).zip(sizes) {
+            let id = RunId {
                 spec,
                 replication: 0,
-            },
-            cost_ns,
-            has_baseline: false,
-            bytes,
-            retained_bytes: 0,
-            server_series_ns: None,
-        };
-        (0..).zip(sizes).map(job).collect()
+            };
+            let job = Job {
+                cost_ns,
+                has_baseline: false,
+                bytes,
+                retained_bytes: 0,
+                server_series_ns: None,
+            };
+            jobs.insert(id, job);
+        }
+        jobs
     }
 
     fn executor(threads: usize) -> Executor {
@@ -253,8 +261,8 @@ mod tests {
     #[test]
     fn long_jobs_start_first_and_oversized_jobs_still_run() {
         let mut order = Vec::new();
-        let collect = |job: Job, ()| -> Result<(), ()> {
-            order.push(job.id.spec);
+        let collect = |id: RunId, ()| -> Result<(), ()> {
+            order.push(id.spec);
             Ok(())
         };
         let jobs = jobs(&[(1, 10), (9, 800), (9, 50), (5, 20)]);
@@ -270,10 +278,10 @@ mod tests {
     fn concurrent_jobs_stay_within_the_memory_budget() {
         let used = AtomicU64::new(0);
         let peak = AtomicU64::new(0);
-        let execute = |job: Job, _| -> Result<Option<()>, ()> {
-            peak.fetch_max(used.fetch_add(job.bytes, Relaxed) + job.bytes, Relaxed);
+        let execute = |_, _| -> Result<Option<()>, ()> {
+            peak.fetch_max(used.fetch_add(40, Relaxed) + 40, Relaxed);
             thread::sleep(Duration::from_millis(1));
-            used.fetch_sub(job.bytes, Relaxed);
+            used.fetch_sub(40, Relaxed);
             Ok(Some(()))
         };
         let jobs = jobs(&[(1, 40); 20]);
@@ -284,8 +292,8 @@ mod tests {
 
     #[test]
     fn an_error_or_a_stop_request_ends_the_work_early() {
-        let fails = |job: Job, _| {
-            if job.id.spec == 1 {
+        let fails = |id: RunId, _| {
+            if id.spec == 1 {
                 Err("no")
             } else {
                 Ok(Some(()))

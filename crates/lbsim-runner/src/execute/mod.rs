@@ -24,7 +24,7 @@ use sim_core::model::incident::Timeline;
 pub use self::executor::{Executor, Progress, with_thread_pool};
 pub use self::run::{Cost, FailedRun, Run, Runs};
 pub use self::simulation::FrameSink;
-use crate::plan::{Job, Keep, OnFailure, Plan, RunId};
+use crate::plan::{Keep, OnFailure, Plan, RunId, RunSpec};
 use crate::util::error::StoreError;
 
 /// A run keeps no timeline if `engine.sample_interval` gives it more bins than this.
@@ -52,21 +52,21 @@ impl Executor {
         ids: impl IntoIterator<Item = RunId>,
         save: impl Fn(RunId, &Run) -> Result<(), StoreError> + Sync,
     ) -> Result<Option<Runs>, StoreError> {
-        let jobs = ids.into_iter().map(|id| plan.job(id)).collect();
-        let execute = |job: Job, threads| {
-            let Some(run) = self.run_job(plan, &job, threads)? else {
+        let jobs = ids.into_iter().map(|id| (id, plan.job(id))).collect();
+        let execute = |id: RunId, threads| {
+            let Some(run) = self.run_job(plan, id, threads)? else {
                 return Ok(None);
             };
-            save(job.id, &run)?;
+            save(id, &run)?;
             Ok(Some(run))
         };
 
         let mut runs = Runs::default();
-        let all_finished = self.run_jobs::<_, StoreError>(jobs, execute, |job, run| {
+        let all_finished = self.run_jobs::<_, StoreError>(jobs, execute, |id, run| {
             if run.outcome.is_err() {
                 self.progress.failed.fetch_add(1, Relaxed);
             }
-            runs.finished.insert(job.id, run);
+            runs.finished.insert(id, run);
             Ok(())
         })?;
         Ok(all_finished.then_some(runs))
@@ -98,13 +98,14 @@ impl Executor {
         Err(StoreError::Refused(UserError::new(problem).with_help(help)))
     }
 
-    /// Executes one job of `plan`. Returns `None` if it was stopped.
-    fn run_job(&self, plan: &Plan, job: &Job, threads: usize) -> Result<Option<Run>, StoreError> {
+    /// Executes one run of `plan`. Returns `None` if it was stopped.
+    fn run_job(&self, plan: &Plan, id: RunId, threads: usize) -> Result<Option<Run>, StoreError> {
         let started = Instant::now();
-        let scenario = &plan.spec(job.id).scenario;
+        let RunSpec { scenario, job, .. } = plan.spec(id);
 
         let simulated = catch_panic(scenario, || {
-            let result = self.simulate(job, scenario, threads, &plan.loader, None)?;
+            let result =
+                self.simulate(job, scenario, id.replication, threads, &plan.loader, None)?;
             Ok(result.map(|result| (RunMetrics::from_result(scenario, &result), result)))
         });
         plan.loader
@@ -125,13 +126,13 @@ impl Executor {
                 Ok(metrics)
             }
             Err(error) => {
-                let message = tolerate_failure(plan, job.id, error)?;
+                let message = tolerate_failure(plan, id, error)?;
                 Err(message)
             }
         };
 
         Ok(Some(Run {
-            replication: job.id.replication,
+            replication: id.replication,
             outcome,
             details,
             timeline,
@@ -223,6 +224,7 @@ mod tests {
 
     use super::*;
     use crate::fixtures;
+    use crate::plan::Job;
     use crate::results::{Point, simulate};
     use crate::study::Study;
 
@@ -257,6 +259,7 @@ mod tests {
     #[test]
     fn only_always_continue_tolerates_the_error_of_an_extension() {
         let mut plan = fixtures::sweep().plan;
+        let id = plan.run_ids().next().expect("a run");
         for (on_failure, expected) in [
             (OnFailure::Stop, [false, false]),
             (OnFailure::Continue, [true, false]),
@@ -267,8 +270,7 @@ mod tests {
                 StoreError::RunFailed("no memory".into()),
                 StoreError::Extension("refused".into()),
             ];
-            let tolerated =
-                errors.map(|error| tolerate_failure(&plan, RunId::default(), error).is_ok());
+            let tolerated = errors.map(|error| tolerate_failure(&plan, id, error).is_ok());
             assert_eq!(tolerated, expected, "{on_failure:?}");
         }
     }

@@ -24,7 +24,7 @@ pub struct FrameSink<'a> {
 }
 
 impl Executor {
-    /// Simulates one run and updates the progress. If the job needs a baseline (the same requests
+    /// Simulates one replication of `scenario` and updates the progress. If the job needs a baseline (the same requests
     /// without the faults), simulates that first. Returns `None` if the run was stopped.
     ///
     /// # Errors
@@ -33,6 +33,7 @@ impl Executor {
         &self,
         job: &Job,
         scenario: &Scenario,
+        replication: u32,
         threads: usize,
         loader: &Loader,
         frames: Option<FrameSink<'_>>,
@@ -44,7 +45,9 @@ impl Executor {
 
         let role = if job.has_baseline {
             let options = prepare_options(scenario, threads, loader, BaselineRole::Measure)?;
-            let Some(run) = self.simulate_once(&single_run, scenario, options, None)? else {
+            let Some(run) =
+                self.simulate_once(&single_run, scenario, replication, options, None)?
+            else {
                 return Ok(None);
             };
             // The report asks for this only if the faults at 0 s may have overloaded the baseline.
@@ -66,7 +69,7 @@ impl Executor {
             cluster_frames: frames.is_some(),
             ..prepare_options(scenario, threads, loader, role)?
         };
-        self.simulate_once(&single_run, scenario, options, frames)
+        self.simulate_once(&single_run, scenario, replication, options, frames)
     }
 
     /// Runs one simulation and updates the progress. Returns `None` if the simulation was stopped.
@@ -74,10 +77,11 @@ impl Executor {
         &self,
         job: &Job,
         scenario: &Scenario,
+        replication: u32,
         options: Options,
         mut frames: Option<FrameSink<'_>>,
     ) -> Result<Option<RunResult>, RunError> {
-        let mut simulation = Simulation::new(scenario, job.id.replication, options)?;
+        let mut simulation = Simulation::new(scenario, replication, options)?;
 
         let mut reported_ns = 0;
         let mut report_progress = |fraction: f64| {

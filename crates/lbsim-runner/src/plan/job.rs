@@ -1,4 +1,4 @@
-//! A run to execute, with estimates of its time and memory.
+//! The work of one run, with estimates of its time and memory.
 
 use sim_core::config::{PolicyConfig, Scenario};
 use sim_core::metrics::memory;
@@ -31,20 +31,10 @@ const TICK_NS: f64 = 3_000.0;
 /// The number of ticks in which a request causes work: arrival, dispatch, service and response.
 const TICKS_PER_REQUEST: f64 = 4.0;
 
-/// Identifies a run within its plan.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RunId {
-    /// The index in `Plan::specs` of the scenario that the run simulates.
-    pub spec: u32,
-    /// The number of the replication, from 0.
-    pub replication: u32,
-}
-
-/// A run to execute, with estimates of its time and memory.
+/// The work of one run, with estimates of its time and memory. All replications of a scenario have the
+/// same job.
 #[derive(Clone, Copy, Debug)]
 pub struct Job {
-    /// The run to execute.
-    pub id: RunId,
     /// The estimated wall-clock time of the job on one thread, including the extra simulation if
     /// `has_baseline` is set. Longer jobs start first.
     pub cost_ns: u64,
@@ -61,10 +51,9 @@ pub struct Job {
 }
 
 impl Job {
-    /// Returns a job with the estimated time and memory of the first run of `scenario`.
+    /// Returns a job with the estimated time and memory of one run of `scenario`.
     pub fn estimate(scenario: &Scenario) -> Self {
         let mut job = Self {
-            id: RunId::default(),
             cost_ns: Self::estimate_simulation_ns(scenario) as u64,
             has_baseline: scenario.needs_baseline(),
             bytes: memory::estimate(scenario).total_bytes,

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use sim_core::config::Scenario;
 use sim_core::metrics::memory;
 
-pub use self::job::{Job, RunId};
+pub use self::job::Job;
 pub use self::needs::{Keep, Needs, OnFailure};
 pub use self::point::{PlannedPoint, count_replications};
 pub use self::shard::Shard;
@@ -79,6 +79,15 @@ impl RunSpec {
             job,
         }
     }
+}
+
+/// Identifies a run within its plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RunId {
+    /// The index in `Plan::specs` of the scenario that the run simulates.
+    pub spec: u32,
+    /// The number of the replication, from 0.
+    pub replication: u32,
 }
 
 impl Plan {
@@ -149,10 +158,7 @@ impl Plan {
 
     /// Returns the job that executes a run.
     pub fn job(&self, id: RunId) -> Job {
-        Job {
-            id,
-            ..self.spec(id).job
-        }
+        self.spec(id).job
     }
 
     /// Returns the first of the points that share `spec`, which stands for them in messages.
