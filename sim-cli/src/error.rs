@@ -8,6 +8,8 @@ use lbsim_report::exit_codes::{EXIT_BAD_INPUT, EXIT_INTERNAL, EXIT_TEMPORARY};
 use lbsim_report::format::errors::{Source, render_all};
 use lbsim_report::format::{style, wrap, wrap_after};
 use lbsim_report::json;
+use lbsim_runner::execute::ExecuteError;
+use lbsim_runner::store::ExecuteOrSaveError;
 use lbsim_runner::util::error::StoreError;
 use serde_json::Value;
 use sim_core::UserError;
@@ -89,12 +91,31 @@ impl From<io::Error> for CliError {
     }
 }
 
+impl From<ExecuteError> for CliError {
+    fn from(error: ExecuteError) -> Self {
+        let code = match error {
+            ExecuteError::RunFailed(_) => EXIT_INTERNAL,
+            ExecuteError::Refused(_) | ExecuteError::Extension(_) => EXIT_BAD_INPUT,
+        };
+        Self::new(code, error)
+    }
+}
+
+impl From<ExecuteOrSaveError> for CliError {
+    fn from(error: ExecuteOrSaveError) -> Self {
+        match error {
+            ExecuteOrSaveError::Execute(error) => error.into(),
+            ExecuteOrSaveError::Store(error) => error.into(),
+        }
+    }
+}
+
 impl From<StoreError> for CliError {
     fn from(error: StoreError) -> Self {
-        let code = match error {
-            StoreError::RunFailed(_) => EXIT_INTERNAL,
-            _ if error.is_temporary() => EXIT_TEMPORARY,
-            _ => EXIT_BAD_INPUT,
+        let code = if error.is_temporary() {
+            EXIT_TEMPORARY
+        } else {
+            EXIT_BAD_INPUT
         };
         Self::new(code, error)
     }

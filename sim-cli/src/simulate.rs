@@ -5,7 +5,7 @@ use std::path::Path;
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_runner::execute::{Executor, Runs};
 use lbsim_runner::plan::Plan;
-use lbsim_runner::store::{Access, ResultsDir};
+use lbsim_runner::store::{Access, ExecuteOrSaveError, ResultsDir};
 use lbsim_runner::sweep::Sweep;
 use lbsim_runner::util::error::StoreError;
 use sim_core::UserError;
@@ -53,7 +53,7 @@ pub fn simulate(
     let saves_runs = out.is_some();
     let run = || match out {
         Some(out) => out.resume(plan, executor),
-        None => executor.run_all(plan),
+        None => Ok(executor.run_all(plan)?),
     };
 
     signals::install_handlers(&executor.stop)?;
@@ -62,11 +62,17 @@ pub fn simulate(
     } else {
         run_with_progress(&executor.progress, run)
     };
-    let Some(runs) = runs.map_err(store_error)? else {
-        if saves_runs {
-            print_status("Stopped. Finished runs are saved; run the same command again to resume.");
+    match runs {
+        Ok(Some(runs)) => Ok(runs),
+        Ok(None) => {
+            if saves_runs {
+                print_status(
+                    "Stopped. Finished runs are saved; run the same command again to resume.",
+                );
+            }
+            Err(signals::interruption())
         }
-        return Err(signals::interruption());
-    };
-    Ok(runs)
+        Err(ExecuteOrSaveError::Execute(error)) => Err(error.into()),
+        Err(ExecuteOrSaveError::Store(error)) => Err(store_error(error)),
+    }
 }

@@ -4,6 +4,7 @@
 
 #![expect(clippy::disallowed_types, reason = "cost.csv says how long runs took")]
 
+mod error;
 mod executor;
 pub mod memory_guard;
 mod run;
@@ -21,11 +22,11 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::{RunResult, SeriesBin};
 use sim_core::model::incident::Timeline;
 
+pub use self::error::ExecuteError;
 pub use self::executor::{Executor, Progress, with_thread_pool};
 pub use self::run::{Cost, FailedRun, Run, Runs};
 pub use self::simulation::FrameSink;
 use crate::plan::{Keep, OnFailure, Plan, RunId, RunSpec};
-use crate::util::error::StoreError;
 
 /// A run keeps no timeline if `engine.sample_interval` gives it more bins than this.
 const MAX_TIMELINE_BINS: usize = 1_000;
@@ -35,7 +36,7 @@ impl Executor {
     ///
     /// # Errors
     /// Fails like [`Self::check_details_fit`] and [`Self::run`].
-    pub fn run_all(&self, plan: &Plan) -> Result<Option<Runs>, StoreError> {
+    pub fn run_all(&self, plan: &Plan) -> Result<Option<Runs>, ExecuteError> {
         self.check_details_fit(plan)?;
         self.run(plan, plan.run_ids(), |_, _| Ok(()))
     }
@@ -46,12 +47,12 @@ impl Executor {
     /// # Errors
     /// Fails if `save` fails, if a trace has changed, or if a run fails and the plan's [`OnFailure`]
     /// does not let the other runs continue.
-    pub fn run(
+    pub fn run<E: From<ExecuteError> + Send>(
         &self,
         plan: &Plan,
         ids: impl IntoIterator<Item = RunId>,
-        save: impl Fn(RunId, &Run) -> Result<(), StoreError> + Sync,
-    ) -> Result<Option<Runs>, StoreError> {
+        save: impl Fn(RunId, &Run) -> Result<(), E> + Sync,
+    ) -> Result<Option<Runs>, E> {
         let jobs = ids.into_iter().map(|id| (id, plan.job(id))).collect();
         let execute = |id: RunId, threads| {
             let Some(run) = self.run_job(plan, id, threads)? else {
@@ -62,7 +63,7 @@ impl Executor {
         };
 
         let mut runs = Runs::default();
-        let all_finished = self.run_jobs::<_, StoreError>(jobs, execute, |id, run| {
+        let all_finished = self.run_jobs::<_, E>(jobs, execute, |id, run| {
             if run.outcome.is_err() {
                 self.progress.failed.fetch_add(1, Relaxed);
             }
@@ -77,7 +78,7 @@ impl Executor {
     /// # Errors
     /// Fails if `--details` is set and the full results of all runs would not fit into memory.
     /// Sharding does not help, because writing the tables needs all results at the same time.
-    pub fn check_details_fit(&self, plan: &Plan) -> Result<(), StoreError> {
+    pub fn check_details_fit(&self, plan: &Plan) -> Result<(), ExecuteError> {
         let Keep::ServerSeries { .. } = plan.needs.keep else {
             return Ok(());
         };
@@ -95,11 +96,13 @@ impl Executor {
             "--details needs about {needed} of memory for this sweep, and {available} is available"
         );
         let help = "use fewer points or replications, or omit --details";
-        Err(StoreError::Refused(UserError::new(problem).with_help(help)))
+        Err(ExecuteError::Refused(
+            UserError::new(problem).with_help(help),
+        ))
     }
 
     /// Executes one run of `plan`. Returns `None` if it was stopped.
-    fn run_job(&self, plan: &Plan, id: RunId, threads: usize) -> Result<Option<Run>, StoreError> {
+    fn run_job(&self, plan: &Plan, id: RunId, threads: usize) -> Result<Option<Run>, ExecuteError> {
         let started = Instant::now();
         let RunSpec { scenario, job, .. } = plan.spec(id);
 
@@ -110,7 +113,7 @@ impl Executor {
         });
         plan.loader
             .check_trace_unchanged(scenario)
-            .map_err(StoreError::Refused)?;
+            .map_err(ExecuteError::Refused)?;
 
         let mut requests = 0;
         let mut timeline = None;
@@ -147,12 +150,12 @@ impl Executor {
 
 /// Returns the message to record for a failed run if the other runs may continue. Otherwise, returns
 /// the error that ends the command.
-fn tolerate_failure(plan: &Plan, id: RunId, error: StoreError) -> Result<String, StoreError> {
+fn tolerate_failure(plan: &Plan, id: RunId, error: ExecuteError) -> Result<String, ExecuteError> {
     match (plan.needs.on_failure, error) {
-        (OnFailure::Stop | OnFailure::Continue, StoreError::Extension(error)) => {
+        (OnFailure::Stop | OnFailure::Continue, ExecuteError::Extension(error)) => {
             let point = plan.first_point(plan.spec(id)).describe();
             let note = format!("in replication {} of {point}", id.replication);
-            Err(StoreError::Extension(error.with_note(note)))
+            Err(ExecuteError::Extension(error.with_note(note)))
         }
         (OnFailure::Stop, error) => Err(error),
         (OnFailure::Continue | OnFailure::AlwaysContinue, error) => Ok(error.to_string()),
@@ -198,8 +201,8 @@ fn count_simulated_requests(run: &RunResult) -> u64 {
 /// what `work` simulates.
 fn catch_panic<T>(
     scenario: &Scenario,
-    work: impl FnOnce() -> Result<T, StoreError>,
-) -> Result<T, StoreError> {
+    work: impl FnOnce() -> Result<T, ExecuteError>,
+) -> Result<T, ExecuteError> {
     let panic = match catch_unwind(AssertUnwindSafe(work)) {
         Ok(result) => return result,
         Err(panic) => panic,
@@ -215,7 +218,7 @@ fn catch_panic<T>(
     } else {
         "an extension or lbsim panicked"
     };
-    Err(StoreError::RunFailed(format!("{cause}: {text}")))
+    Err(ExecuteError::RunFailed(format!("{cause}: {text}")))
 }
 
 #[cfg(test)]
@@ -267,8 +270,8 @@ mod tests {
         ] {
             plan.needs.on_failure = on_failure;
             let errors = [
-                StoreError::RunFailed("no memory".into()),
-                StoreError::Extension("refused".into()),
+                ExecuteError::RunFailed("no memory".into()),
+                ExecuteError::Extension("refused".into()),
             ];
             let tolerated = errors.map(|error| tolerate_failure(&plan, id, error).is_ok());
             assert_eq!(tolerated, expected, "{on_failure:?}");

@@ -19,6 +19,7 @@ pub use self::receiver::Receiver;
 use crate::execute::Executor;
 use crate::plan::RunId;
 use crate::plan::identity::ENGINE;
+use crate::store::ExecuteOrSaveError;
 use crate::store::journal::{Journal, Retention};
 use crate::study::load::Loader;
 use crate::sweep::{Inputs, Part, Sweep};
@@ -130,7 +131,7 @@ impl Batch {
         custom: &[CustomPolicy],
         executor: &Executor,
         directory: &Path,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), ExecuteOrSaveError> {
         self.check_traces()?;
 
         let traces = self.traces;
@@ -146,12 +147,12 @@ impl Batch {
         let mut ids: Vec<RunId> = plan.run_ids().collect();
         ids.retain(|id| self.runs.contains(&plan.run_key(*id)));
         if ids.len() != self.runs.len() {
-            return Err(other_build());
+            return Err(other_build().into());
         }
 
         let journal = Journal::create(directory, Retention::Permanent)?;
-        executor.run(&plan, ids, |id, run| journal.save(&plan, id, run))?;
-        journal.flush()
+        journal.record_runs(&plan, ids, executor)?;
+        Ok(())
     }
 
     /// Fails unless each trace has the content from which the keys of the runs were computed.

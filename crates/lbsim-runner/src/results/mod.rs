@@ -17,13 +17,12 @@ use sim_core::metrics::{METRICS, Metric, MetricId, declared_metrics};
 use sim_core::util::format::unique;
 
 pub use self::point::Point;
-use crate::execute::{Executor, Run, Runs};
+use crate::execute::{ExecuteError, Executor, Run, Runs};
 use crate::plan::Plan;
 use crate::study::load::{FileRecords, Loader};
 use crate::study::{POLICY, Study};
 use crate::sweep::league::FLEET;
 use crate::sweep::{Inputs, Sweep, SweepKind};
-use crate::util::error::StoreError;
 
 /// The results of a scenario or a sweep.
 #[derive(Clone, Debug, Default)]
@@ -54,11 +53,11 @@ pub struct Results {
 ///
 /// # Errors
 /// Fails if the scenario replays a trace, or if a run fails.
-pub fn simulate(study: Study, executor: &Executor) -> Result<Option<Results>, StoreError> {
+pub fn simulate(study: Study, executor: &Executor) -> Result<Option<Results>, ExecuteError> {
     let loader = Loader::default().restricted(|_| Err("no files".into()));
     let needs = SweepKind::Scenario.needs();
     let plan = Plan::for_studies(vec![study], needs, loader, &mut FileRecords::default());
-    let plan = plan.map_err(|_| StoreError::Refused("it has a trace".into()))?;
+    let plan = plan.map_err(|_| ExecuteError::Refused("it has a trace".into()))?;
 
     let runs = executor.run_all(&plan)?;
     Ok(runs.map(|runs| Results {
@@ -72,7 +71,7 @@ impl Sweep {
     ///
     /// # Errors
     /// Fails like [`Executor::run_all`].
-    pub fn simulate(&self, executor: &Executor) -> Result<Option<Results>, StoreError> {
+    pub fn simulate(&self, executor: &Executor) -> Result<Option<Results>, ExecuteError> {
         let runs = executor.run_all(&self.plan)?;
         Ok(runs.map(|runs| Results::new(self, &runs)))
     }

@@ -18,7 +18,7 @@ use super::manifest::{
     InitialManifest, MANIFEST, Manifest, TOOL, has_inputs, manifest_files, manifest_inputs,
     read_manifest, write_manifest,
 };
-use super::saved_runs::SavedRuns;
+use super::saved_runs::{ExecuteOrSaveError, SavedRuns};
 use super::tables;
 use crate::execute::{Executor, Runs};
 use crate::plan::identity::{COMMIT, ENGINE};
@@ -206,7 +206,11 @@ impl ResultsDir {
     ///
     /// # Errors
     /// Fails if a journal cannot be read or written, and like [`Executor::run_all`].
-    pub fn resume(&mut self, plan: &Plan, executor: &Executor) -> Result<Option<Runs>, StoreError> {
+    pub fn resume(
+        &mut self,
+        plan: &Plan,
+        executor: &Executor,
+    ) -> Result<Option<Runs>, ExecuteOrSaveError> {
         executor.check_details_fit(plan)?;
 
         let (mut saved, missing) = self.read_successful(plan)?;
@@ -219,10 +223,7 @@ impl ResultsDir {
 
         // Create the journal first, so that an unwritable directory fails before any simulation.
         let journal = self.create_journal()?;
-        let executed = executor.run(plan, missing, |id, run| journal.save(plan, id, run))?;
-        journal.flush()?;
-
-        let Some(executed) = executed else {
+        let Some(executed) = journal.record_runs(plan, missing, executor)? else {
             return Ok(None);
         };
         saved.runs.finished.extend(executed.finished);

@@ -18,4 +18,4 @@ pub use self::manifest::{
 };
 pub use self::read::read;
 pub(crate) use self::saved_runs::StoredRun;
-pub use self::saved_runs::{SavedRuns, describe_other_engines};
+pub use self::saved_runs::{ExecuteOrSaveError, SavedRuns, describe_other_engines};

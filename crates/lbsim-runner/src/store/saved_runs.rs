@@ -15,7 +15,7 @@ use sim_core::model::incident::{IncidentResult, Timeline};
 use sim_core::util::format::pluralize;
 
 use super::journal::{Journal, Retention, list, read, read_first_value};
-use crate::execute::{Cost, Run, Runs};
+use crate::execute::{Cost, ExecuteError, Executor, Run, Runs};
 use crate::plan::identity::ENGINE;
 use crate::plan::{Job, Keep, Plan, RunId, Shard};
 use crate::util::error::StoreError;
@@ -27,6 +27,17 @@ pub struct SavedRuns {
     pub runs: Runs,
     /// The journal files that can be removed: they are not permanent, and hold none of `runs`.
     pub stale_journals: Vec<PathBuf>,
+}
+
+/// An error from executing runs that are saved as they finish.
+#[derive(Debug, thiserror::Error)]
+pub enum ExecuteOrSaveError {
+    /// The runs cannot be executed.
+    #[error(transparent)]
+    Execute(#[from] ExecuteError),
+    /// A file cannot be read, written or used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
 /// A finished run, in the form in which it is saved to a journal file.
@@ -98,9 +109,24 @@ impl SavedRuns {
 }
 
 impl Journal {
-    /// Appends the finished run `id` of `plan`. Fails like [`Self::append`].
-    pub(crate) fn save(&self, plan: &Plan, id: RunId, run: &Run) -> Result<(), StoreError> {
-        self.append(&plan.run_key(id), &StoredRun::new(run))
+    /// Executes the runs `ids` of `plan`, and appends each run as soon as it has finished. Returns
+    /// `None` if the executor was stopped.
+    ///
+    /// # Errors
+    /// Fails if the journal cannot be written, and like [`Executor::run`].
+    pub(crate) fn record_runs(
+        &self,
+        plan: &Plan,
+        ids: Vec<RunId>,
+        executor: &Executor,
+    ) -> Result<Option<Runs>, ExecuteOrSaveError> {
+        let save = |id, run: &Run| {
+            let saved = self.append(&plan.run_key(id), &StoredRun::new(run));
+            saved.map_err(ExecuteOrSaveError::Store)
+        };
+        let runs = executor.run(plan, ids, save)?;
+        self.flush()?;
+        Ok(runs)
     }
 }
 

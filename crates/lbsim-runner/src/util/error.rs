@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 
 use sim_core::UserError;
 use sim_core::config::ConfigError;
-use sim_core::engine::simulation::RunError;
 
 /// The result of reading a scenario or sweep file. The error lists every problem in the file.
 pub type ConfigResult<T> = Result<T, Vec<ConfigError>>;
 
-/// An error from executing runs, or from reading or writing their results.
+/// An error from reading or writing results.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// A file operation failed.
@@ -23,26 +22,10 @@ pub enum StoreError {
         /// The error that the operating system returned.
         source: io::Error,
     },
-    /// The input is invalid, such as a malformed trace, so the same command would fail again.
+    /// The files cannot be used, such as the results of another sweep, so the same command would fail
+    /// again.
     #[error("{0}")]
     Refused(UserError),
-    /// A simulation crashed or ran out of memory. Holds the message for the user.
-    #[error("{0}")]
-    RunFailed(String),
-    /// An extension (custom code that a program adds to the simulation) returned an error. This
-    /// stops a whole sweep, whereas a sweep continues after [`Self::RunFailed`].
-    #[error("{0}")]
-    Extension(UserError),
-}
-
-impl From<RunError> for StoreError {
-    fn from(error: RunError) -> Self {
-        match error {
-            RunError::Trace(_) => Self::Refused(error.into()),
-            RunError::System(_) => Self::Extension(error.into()),
-            RunError::NoTrace | RunError::Memory(_) => Self::RunFailed(error.to_string()),
-        }
-    }
 }
 
 impl From<StoreError> for UserError {
@@ -63,8 +46,7 @@ impl From<StoreError> for UserError {
                 }
                 error
             }
-            StoreError::Refused(error) | StoreError::Extension(error) => error,
-            StoreError::RunFailed(message) => message.into(),
+            StoreError::Refused(error) => error,
         }
     }
 }

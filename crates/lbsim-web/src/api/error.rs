@@ -1,7 +1,7 @@
 //! The error responses of the API.
 
 use lbsim_report::json;
-use lbsim_runner::util::error::StoreError;
+use lbsim_runner::execute::ExecuteError;
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::UserError;
@@ -75,8 +75,8 @@ impl ApiError {
     }
 }
 
-impl From<StoreError> for ApiError {
-    fn from(error: StoreError) -> Self {
+impl From<ExecuteError> for ApiError {
+    fn from(error: ExecuteError) -> Self {
         Self::unprocessable(error)
     }
 }
