@@ -28,7 +28,7 @@ pub fn store_error(error: StoreError) -> CliError {
 ///
 /// # Errors
 /// The directory cannot be created, or contains unrelated files or results.
-pub fn open_results(out: &Path, sweep: &Sweep, access: Access) -> Result<ResultsDir, CliError> {
+pub fn open_results(out: &Path, sweep: &Sweep, access: Access<'_>) -> Result<ResultsDir, CliError> {
     ResultsDir::open(out, sweep, access, || announce_wait(out)).map_err(store_error)
 }
 

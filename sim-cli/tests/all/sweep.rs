@@ -35,7 +35,35 @@ fn threads_and_shards_change_nothing() {
         sandbox.stdout("sweep a b c").replace(" a/", " whole/"),
         sandbox.stdout("sweep whole")
     );
+    assert_eq!(
+        sandbox.read("a/manifest.json"),
+        sandbox.read("whole/manifest.json")
+    );
     sandbox.assert_rejects("sweep a b", "`a` is missing 6 of 18 runs");
+    sandbox.assert_rejects("sweep a", "the runs are in other directories");
+}
+
+#[test]
+fn showing_the_results_of_shards_finishes_their_directory() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.sweep("whole --details --metric p95");
+    for shard in 0..2 {
+        sandbox.sweep(&format!("shards --details --metric p95 --shard {shard}/2"));
+    }
+
+    // The options of the command that only shows the results must not become inputs of the sweep.
+    for directory in ["whole", "shards"] {
+        sandbox.stdout(&format!("sweep {directory} --metric p50 --slo p99=10s"));
+    }
+    assert_eq!(
+        sandbox.read("shards/manifest.json"),
+        sandbox.read("whole/manifest.json")
+    );
+    assert!(sandbox.results("shards") == sandbox.results("whole"));
+
+    assert!(sandbox.path("shards/servers.csv").exists());
+    sandbox.sweep("shards");
+    assert!(!sandbox.path("shards/servers.csv").exists());
 }
 
 #[test]

@@ -47,6 +47,8 @@ pub struct Results {
     /// One point for each policy and each combination of axis values. Points that differ only in
     /// their policy are adjacent.
     pub points: Vec<Point>,
+    /// The number of finished runs. A run that several points share counts once.
+    pub distinct_runs: usize,
 }
 
 /// Simulates all runs of `study` without saving them. Returns `None` if the executor was stopped.
@@ -62,6 +64,7 @@ pub fn simulate(study: Study, executor: &Executor) -> Result<Option<Results>, Ex
     let runs = executor.run_all(&plan)?;
     Ok(runs.map(|runs| Results {
         points: Point::collect(&plan, &runs),
+        distinct_runs: runs.finished.len(),
         ..Results::default()
     }))
 }
@@ -97,6 +100,7 @@ impl Results {
             extra_metrics: Vec::new(),
             kind: sweep.kind.clone(),
             points: Point::collect(&sweep.plan, runs),
+            distinct_runs: runs.finished.len(),
         }
     }
 

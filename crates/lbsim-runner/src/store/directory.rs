@@ -1,46 +1,42 @@
-//! Opens and writes a results directory: a manifest, journals for resuming, and the final tables.
-//!
-//! Apart from `cost.csv` and the journals, the files are byte-identical regardless of which
-//! processes executed the runs, and in which order. Every file is written atomically.
-//!
-//! The directory may come from someone else, so lbsim never follows a symbolic link in the
-//! directory when it writes or deletes a file.
+//! Opens a results directory for a sweep, and resumes the runs that its journals lack.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
-use serde_json::Value;
 use sim_core::UserError;
+use sim_core::metrics::Metric;
 
 use super::journal::{self, Journal, Retention};
 use super::manifest::{
-    InitialManifest, MANIFEST, Manifest, TOOL, has_inputs, manifest_files, manifest_inputs,
-    read_manifest, write_manifest,
+    InitialManifest, TOOL, has_inputs, manifest_files, manifest_inputs, read_manifest,
+    write_manifest,
 };
 use super::saved_runs::{ExecuteOrSaveError, SavedRuns};
 use super::tables;
 use crate::execute::{Executor, Runs};
-use crate::plan::identity::{COMMIT, ENGINE};
+use crate::plan::identity::ENGINE;
 use crate::plan::{Plan, RunId, Shard};
 use crate::results::Results;
 use crate::sweep::{Inputs, Sweep};
-use crate::util::disk::{self, is_temporary, remove_abandoned, write_atomically};
+use crate::util::disk::{self, is_temporary, remove_abandoned};
 use crate::util::error::{StoreError, io_error};
 use crate::util::files;
 
 /// How a command uses a results directory.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Access {
+pub struct Access<'a> {
     /// The runs that the command executes. With `--shard`, it only adds a journal file, so several
     /// shards can use the directory at the same time.
     pub shard: Shard,
     /// Whether lbsim chose the directory because `--out` was not given. lbsim then refuses to
     /// overwrite results that come from a different scenario or sweep file.
     pub is_default: bool,
+    /// The metrics of `--metric`. If the command ends before it has written its tables, `lbsim sweep DIR`
+    /// writes the tables with these metrics.
+    pub metrics: &'a [&'static Metric],
 }
 
-impl Access {
+impl Access<'_> {
     fn is_shard(self) -> bool {
         self.shard != Shard::ALL
     }
@@ -52,7 +48,7 @@ pub struct ResultsDir {
     path: PathBuf,
     shard: Shard,
     retention: Retention,
-    /// The journal files that [`Self::resume`] had no use for, and that [`Self::write`] removes.
+    /// The journal files that [`Self::resume`] had no use for.
     stale_journals: Vec<PathBuf>,
     reused_runs: u64,
     _lock: Lock,
@@ -109,7 +105,7 @@ impl ResultsDir {
     pub fn open(
         directory: &Path,
         sweep: &Sweep,
-        access: Access,
+        access: Access<'_>,
         on_wait: impl FnOnce(),
     ) -> Result<Self, StoreError> {
         let refuse = |problem: &str| {
@@ -160,6 +156,7 @@ impl ResultsDir {
                 tool: TOOL,
                 engine: ENGINE,
                 inputs: &sweep.inputs,
+                metrics: access.metrics.iter().map(|metric| metric.name).collect(),
                 is_shard: access.is_shard(),
                 files: manifest_files(&previous),
             };
@@ -239,58 +236,9 @@ impl ResultsDir {
         Ok((saved, missing))
     }
 
-    /// Writes all tables and the manifest, and removes files that are left over from earlier commands.
-    ///
-    /// `reports` holds the name and the content of each additional file to write. The fields of `extra`
-    /// are added to the manifest.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be written, or if the directory cannot be synced to disk.
-    pub fn write(
-        &self,
-        results: &Results,
-        runs: &Runs,
-        reports: &[(&str, Vec<u8>)],
-        extra: impl Serialize,
-    ) -> Result<(), StoreError> {
-        let directory = self.path();
-        let previous = read_manifest(directory);
-
-        let mut files = write_tables(directory, results)?;
-        write_reports(directory, reports)?;
-        files.extend(reports.iter().map(|(name, _)| (*name).to_owned()));
-        files.push(MANIFEST.to_owned());
-
-        let manifest = Manifest {
-            tool: TOOL,
-            version: env!("CARGO_PKG_VERSION"),
-            engine: ENGINE,
-            commit: COMMIT,
-            name: &results.name,
-            policies: results.policies(),
-            axes: &results.axes,
-            metrics: results
-                .extra_metrics
-                .iter()
-                .map(|metric| metric.name)
-                .collect(),
-            seed: results.points.first().map(|point| point.scenario.seed),
-            points: results.points.len(),
-            replications: results.points.iter().map(|point| point.runs.len()).max(),
-            runs: runs.finished.len(),
-            failed: results.failed_runs(),
-            inputs: &results.inputs,
-            files: &files,
-            extra,
-        };
-        write_manifest(directory, &manifest)?;
-
-        remove_other_files(directory, &previous, &files);
+    /// Removes the journal files that [`Self::resume`] had no use for.
+    pub fn remove_stale_journals(&self) {
         remove_abandoned(self.stale_journals.iter());
-        let entries = disk::list(directory).unwrap_or_default();
-        remove_abandoned(entries.iter().filter(|path| is_temporary(path)));
-
-        disk::sync(directory).map_err(io_error("flush", directory))
     }
 }
 
@@ -303,7 +251,7 @@ fn has_foreign_files(entries: &[PathBuf], journals: &[PathBuf]) -> bool {
 
 /// Returns why a command with the inputs `new` must not use a directory with results for the inputs
 /// `saved`, or `None` if the command may use it.
-fn find_conflict(saved: &Inputs, new: &Inputs, access: Access) -> Option<&'static str> {
+fn find_conflict(saved: &Inputs, new: &Inputs, access: Access<'_>) -> Option<&'static str> {
     if access.is_default && saved.source != new.source {
         return Some("contains the results of another file");
     }
@@ -326,54 +274,6 @@ fn is_same_sweep(a: &Inputs, b: &Inputs) -> bool {
     a.changes == b.changes && (a.source == b.source || is_same_text)
 }
 
-/// Writes the tables of `results` unless `directory` already has them, and removes the files of earlier
-/// inputs. The tables are missing if only shards have run, or if a command was killed after its last run.
-///
-/// # Errors
-/// Fails if a file cannot be written.
-pub fn write_missing_tables(directory: &Path, results: &Results) -> Result<(), StoreError> {
-    let manifest = read_manifest(directory);
-    let is_final = manifest.get("runs").is_some();
-    if is_final {
-        return Ok(());
-    }
-
-    let tables = write_tables(directory, results)?;
-    remove_other_files(directory, &manifest, &tables);
-    Ok(())
-}
-
-/// Removes the files that `manifest` lists, except for the manifest itself and the files in `kept`.
-fn remove_other_files(directory: &Path, manifest: &Value, kept: &[String]) {
-    for name in manifest_files(manifest) {
-        if name != MANIFEST && kept.iter().all(|file| file != name) {
-            let _ = fs::remove_file(directory.join(name));
-        }
-    }
-}
-
-/// Writes the tables and returns their file names.
-fn write_tables(directory: &Path, results: &Results) -> Result<Vec<String>, StoreError> {
-    let mut names = Vec::new();
-    for (name, write) in tables::files(results) {
-        write_atomically(&directory.join(name), |out| write(results, out))?;
-        names.push(name.to_owned());
-    }
-    Ok(names)
-}
-
-/// Writes or replaces files in a results directory. `reports` holds the name and the content of
-/// each file.
-///
-/// # Errors
-/// Fails if a file cannot be written.
-pub fn write_reports(directory: &Path, reports: &[(&str, Vec<u8>)]) -> Result<(), StoreError> {
-    for (name, content) in reports {
-        write_atomically(&directory.join(name), |file| file.write_all(content))?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Barrier;
@@ -382,9 +282,10 @@ mod tests {
     use super::*;
     use crate::fixtures;
 
-    const SHARD: Access = Access {
+    const SHARD: Access<'_> = Access {
         shard: Shard { index: 0, count: 2 },
         is_default: false,
+        metrics: &[],
     };
 
     #[test]

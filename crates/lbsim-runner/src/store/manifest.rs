@@ -22,6 +22,8 @@ pub(super) struct InitialManifest<'a> {
     pub tool: &'static str,
     pub engine: &'static str,
     pub inputs: &'a Inputs,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub metrics: Vec<&'a str>,
     /// Whether the command that wrote the manifest ran only a shard.
     pub is_shard: bool,
     /// The files of earlier results, which are replaced or removed once all runs have finished.
@@ -125,6 +127,12 @@ pub(super) fn write_manifest(
 /// has not finished.
 pub fn has_manifest(directory: &Path) -> bool {
     manifest_inputs(&read_manifest(directory)).is_some()
+}
+
+/// Returns whether `directory` has its tables and its final manifest. Both are missing if only shards
+/// have run, or if the command was stopped.
+pub fn is_finished(directory: &Path) -> bool {
+    read_manifest(directory).get("runs").is_some()
 }
 
 /// Returns whether `path` is one of the files that a command wrote to a results directory.

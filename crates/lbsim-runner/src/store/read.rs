@@ -8,7 +8,7 @@ use sim_core::config::CustomPolicy;
 use sim_core::metrics::metric;
 use sim_core::util::format::{group_digits, pluralize};
 
-use super::manifest::{TOOL, has_inputs, manifest_inputs, read_manifest};
+use super::manifest::{TOOL, has_inputs, is_finished, manifest_inputs, read_manifest};
 use super::saved_runs::{SavedRuns, describe_other_engines};
 use crate::plan::Shard;
 use crate::plan::identity::ENGINE;
@@ -89,6 +89,11 @@ fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Result
             (
                 "not all shards have finished",
                 "run it again without --shard",
+            )
+        } else if is_finished(directories[0]) {
+            (
+                "the runs are in other directories, or their journal was deleted",
+                "name all directories of the sweep, or run it again",
             )
         } else {
             (

@@ -14,7 +14,6 @@ use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::format::join_with_and;
-use lbsim_runner::execute::Runs;
 use lbsim_runner::store::{self, Access, ResultsDir};
 use lbsim_runner::sweep::Verb;
 use lbsim_runner::util::disk;
@@ -82,12 +81,11 @@ impl RunArgs {
     fn write_files(
         &self,
         command: &CommandResults<'_>,
-        runs: &Runs,
         out: Option<&ResultsDir>,
     ) -> Result<Vec<String>, CliError> {
         let mut files = Vec::new();
         if let Some(out) = out {
-            command.write(out, runs)?;
+            command.write(out)?;
             files.push(command.describe_files(out.path()));
         }
         if let Some(log) = &self.log {
@@ -110,8 +108,12 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     if let Some(log) = &args.log {
         disk::check_replaceable(log, request_log::HEADER)?;
     }
+    let access = Access {
+        metrics: &shared.planned_metrics(&planned.sweep)?,
+        ..Access::default()
+    };
     let mut out = match &shared.out {
-        Some(out) => Some(open_results(out, &planned.sweep, Access::default())?),
+        Some(out) => Some(open_results(out, &planned.sweep, access)?),
         None => None,
     };
 
@@ -139,7 +141,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     } else {
         command.format(shared.out.as_deref())
     };
-    command.print_then_write(&text, || args.write_files(&command, &runs, out.as_ref()))?;
+    command.print_then_write(&text, || args.write_files(&command, out.as_ref()))?;
 
     let has_passed = failed_checks.is_empty() && failed_limits.is_empty();
     Ok(test_exit_code(has_passed))
