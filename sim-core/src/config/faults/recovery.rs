@@ -8,7 +8,8 @@
 
 use super::effect::Impact;
 use super::fault_schedule::CrashMode;
-use super::{Fault, FaultKind, overlap};
+use super::targets::overlap;
+use super::{Fault, FaultKind};
 use crate::config::timing::MIN_SPARE_SHARE;
 use crate::config::{
     EjectionEnd, HealthChecks, NextCheck, OutlierDetection, Scenario, ServerGroup,
