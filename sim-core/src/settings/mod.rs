@@ -12,7 +12,7 @@
 #[doc(hidden)]
 pub mod assumed;
 pub(crate) mod checker;
-pub(crate) mod combinators;
+mod combinators;
 pub mod error;
 #[doc(hidden)]
 pub mod one_of;
