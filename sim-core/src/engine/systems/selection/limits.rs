@@ -18,22 +18,27 @@ use crate::util::time::Nanos;
 
 impl NodeStep<'_> {
     /// Returns whether the node's limits let an attempt proceed. First attempts, retries and hedges
-    /// all ask here.
+    /// all ask here, or in [`Self::may_send_to`] if they have a server.
     ///
     /// Before a request gets its first `server`, the node must be running and one of the
     /// `max_connections` must be free. From then on, the request holds that connection, and its
     /// attempts need only room at their servers.
     #[inline]
     pub(super) fn may_send(&self, at_ns: Nanos, server: Option<ServerId>) -> bool {
-        let health = &self.params.health;
         if let Some(server) = server {
-            return !(health.has_server_queues()
-                && self.is_full(server)
-                && self.keeps_queue(at_ns, server));
+            return self.may_send_to(at_ns, server);
         }
 
+        let health = &self.params.health;
         let connections = self.in_flight.open_requests() - self.in_flight.waiting.shared_len();
         !health.connections_exhausted(connections) && self.resumes_ns(at_ns).is_none()
+    }
+
+    /// Returns whether an attempt may go to `server` now, instead of waiting in that server's queue.
+    #[inline]
+    pub(super) fn may_send_to(&self, at_ns: Nanos, server: ServerId) -> bool {
+        let health = &self.params.health;
+        !(health.has_server_queues() && self.is_full(server) && self.keeps_queue(at_ns, server))
     }
 
     /// Takes in a new request. Returns `false` if a limit has rejected or queued it.
@@ -120,8 +125,8 @@ impl NodeStep<'_> {
         request: &ClientRequest,
         server: ServerId,
     ) {
-        // A request moves to a server's queue only if `keeps_queue` holds (see `may_send`), and back only if
-        // it does not. With two different conditions, a request could move back and forth forever.
+        // A request moves to a server's queue only if `keeps_queue` holds (see `may_send_to`), and back only
+        // if it does not. With two different conditions, a request could move back and forth forever.
         let queue = QueueId::ForServer(server);
         if self.keeps_queue(at_ns, server) {
             self.in_flight.waiting.pop(queue);
