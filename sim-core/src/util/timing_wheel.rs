@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! 1. `base` is the first tick that has not been taken. No record is added before it, except to
-//!    the tick that is open (see [`TimingWheel::open`]).
+//!    the current tick (see [`TimingWheel::make_current`]).
 //! 2. A record due in `[base, base + slots)` is in bucket `tick % slots` or in `overflow`.
 //!    `first_overflow_tick` is the earliest tick in `overflow`.
 //! 3. A bucket is a linked list of pooled blocks, so memory is proportional to the number of
@@ -49,9 +49,9 @@ pub(crate) struct TimingWheel<T> {
     /// Records that were too far ahead for the buckets, grouped by revolution of the wheel.
     overflow: BTreeMap<u64, Vec<(u64, T)>>,
     first_overflow_tick: u64,
-    /// The records of the open tick. The first `sorted` of them are in descending order, so the
+    /// The records of the current tick. The first `sorted` of them are in descending order, so the
     /// next one to take is last.
-    open_records: Vec<T>,
+    current_records: Vec<T>,
     sorted: usize,
 }
 
@@ -85,12 +85,12 @@ impl<T: Copy + Default> TimingWheel<T> {
             free: NONE,
             overflow: BTreeMap::new(),
             first_overflow_tick: u64::MAX,
-            open_records: Vec::new(),
+            current_records: Vec::new(),
             sorted: 0,
         }
     }
 
-    /// Adds a record that is due in `tick`. The tick must be open or not yet taken.
+    /// Adds a record that is due in `tick`. The tick must be current or not yet taken.
     #[inline(always)]
     pub(crate) fn push(&mut self, tick: u64, record: T) {
         *self.allocate(tick) = record;
@@ -107,7 +107,7 @@ impl<T: Copy + Default> TimingWheel<T> {
                 return self.allocate_in_overflow(tick);
             }
             debug_assert!(tick + 1 == self.base, "tick {tick} was taken");
-            return self.open_records.push_mut(T::default());
+            return self.current_records.push_mut(T::default());
         }
         let slot = (tick & self.mask) as usize;
         let cursor = &mut self.buckets[slot].cursor;
@@ -250,47 +250,47 @@ impl<T: Copy + Default> TimingWheel<T> {
         self.advance(tick);
     }
 
-    /// Advances to `tick` and opens it, so that its records can be taken in order with
+    /// Advances to `tick` and makes it the current tick, whose records can be taken in order with
     /// [`Self::first`] and [`Self::take_first`].
     ///
-    /// Records can still be added to an open tick. Any records left in the previously open tick are
+    /// Records can still be added to the current tick. Any records left in the previous one are
     /// dropped.
     #[inline]
-    pub(crate) fn open(&mut self, tick: u64) {
+    pub(crate) fn make_current(&mut self, tick: u64) {
         self.advance(tick);
-        self.open_records.clear();
+        self.current_records.clear();
         self.sorted = 0;
         if self.has(tick) {
-            let mut open_records = std::mem::take(&mut self.open_records);
-            self.take(tick, &mut open_records);
+            let mut current_records = std::mem::take(&mut self.current_records);
+            self.take(tick, &mut current_records);
             // Records tend to be added in ascending order, which is the worst case for the sort.
-            open_records.reverse();
-            self.open_records = open_records;
+            current_records.reverse();
+            self.current_records = current_records;
         }
         self.advance(tick + 1);
     }
 
-    /// Returns the remaining records of the open tick, in no particular order.
-    pub(crate) fn open_records(&self) -> &[T] {
-        &self.open_records
+    /// Returns the remaining records of the current tick, in no particular order.
+    pub(crate) fn current_records(&self) -> &[T] {
+        &self.current_records
     }
 
-    /// Returns the smallest record of the open tick according to `less`.
+    /// Returns the smallest record of the current tick according to `less`.
     #[inline]
     pub(crate) fn first(&mut self, less: impl Fn(&T, &T) -> bool) -> Option<&T> {
-        if self.sorted < self.open_records.len() {
-            if self.open_records.len() > 1 {
+        if self.sorted < self.current_records.len() {
+            if self.current_records.len() > 1 {
                 self.sort(less);
             }
-            self.sorted = self.open_records.len();
+            self.sorted = self.current_records.len();
         }
-        self.open_records.last()
+        self.current_records.last()
     }
 
-    /// Sorts the open records in descending order, so that taking the smallest moves no other record.
+    /// Sorts the current records in descending order, so that taking the smallest moves no other record.
     #[inline(never)]
     fn sort(&mut self, less: impl Fn(&T, &T) -> bool) {
-        let records = &mut self.open_records;
+        let records = &mut self.current_records;
         let precedes = |a: &T, b: &T| less(b, a);
 
         if records.len() <= MAX_INSERTION_SORT_LEN {
@@ -309,18 +309,20 @@ impl<T: Copy + Default> TimingWheel<T> {
     #[inline]
     pub(crate) fn take_first(&mut self) -> T {
         self.sorted -= 1;
-        self.open_records.pop().expect("`first` returned a record")
+        self.current_records
+            .pop()
+            .expect("`first` returned a record")
     }
 
     /// Iterates over all records in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         let due = self.base..=self.base + self.mask;
         let near = due.flat_map(|tick| self.slices(tick).flatten());
-        near.chain(&self.open_records)
+        near.chain(&self.current_records)
             .chain(self.overflow.values().flatten().map(|(_, record)| record))
     }
 
-    /// Returns the earliest tick in which a record is due, not counting the open tick.
+    /// Returns the earliest tick in which a record is due, not counting the current tick.
     #[inline]
     pub(crate) fn next_due(&self) -> Option<u64> {
         let near = self.next_occupied().unwrap_or(u64::MAX);
@@ -453,14 +455,14 @@ mod tests {
 
     /// The short tick uses the insertion sort, and the long tick uses both other methods.
     #[test]
-    fn an_open_tick_yields_its_records_in_order_even_if_one_is_added() {
+    fn the_current_tick_yields_its_records_in_order_even_if_one_is_added() {
         for len in [5, 40] {
             let mut wheel = TimingWheel::<u32>::new(64);
             let shuffled = (0..len).map(|index| index * 7 % len);
             for record in shuffled.filter(|&record| record != 3) {
                 wheel.push(1, record);
             }
-            wheel.open(1);
+            wheel.make_current(1);
             assert_eq!(wheel.first(u32::lt), Some(&0));
 
             wheel.push(1, 3);

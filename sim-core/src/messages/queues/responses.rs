@@ -59,12 +59,12 @@ impl Responses {
     /// [`Self::pop`].
     #[inline]
     pub(crate) fn open_for_event_loop(&mut self, tick: u64) {
-        self.inbox.pending.open(tick);
+        self.inbox.pending.make_current(tick);
         self.service_times
             .iter_mut()
-            .for_each(|service_times| service_times.mailbox.pending.open(tick));
+            .for_each(|service_times| service_times.mailbox.pending.make_current(tick));
         if let Some(signals) = &mut self.signals {
-            signals.pending.open(tick);
+            signals.pending.make_current(tick);
         }
     }
 
@@ -243,7 +243,7 @@ impl ServiceTimes {
         let Self { mailbox, sorted } = self;
         if let Some(entry) = mailbox
             .pending
-            .open_records()
+            .current_records()
             .iter()
             .find(|entry| entry.0 == (node, attempt))
         {
