@@ -1,0 +1,210 @@
+//! Formats the values of a metric as the cells of a column, and collects the legend of their marks.
+
+use lbsim_runner::results::censor::NoResponse;
+use lbsim_runner::results::slo::{self, SloVerdict};
+use sim_core::metrics::{Metric, MetricId};
+use sim_core::util::statistics::Interval;
+
+use super::legend::{GROWING_LEGEND, INTERVAL_LEGEND, Legend};
+use crate::analysis::report::{Cell, Report, Row};
+use crate::describe::Medium;
+use crate::describe::page_column::with_bar;
+use crate::describe::slo::NOT_RECOVERED;
+use crate::format::metrics::{self, TrafficUnit};
+use crate::format::number;
+use crate::format::table::{Column, Estimate};
+
+/// What the cells of a column show besides the value of `metric`.
+#[derive(Clone, Copy)]
+pub(super) struct CellStyle<'a> {
+    pub metric: &'a Metric,
+    /// Whether each cell shows the confidence interval of its value. A range is always shown.
+    pub has_spread: bool,
+    /// Whether a cell gets the mark `~` if its runs are too short to trust.
+    pub marks_short_runs: bool,
+    /// Whether a cell gets the mark `?` if the verdict on the whole SLO is unclear.
+    pub marks_unclear: bool,
+    /// The unit of network traffic that the title names. If `None`, each cell of traffic names its own.
+    pub traffic_unit: Option<TrafficUnit>,
+}
+
+impl<'a> CellStyle<'a> {
+    pub(super) const fn new(metric: &'a Metric, has_spread: bool) -> Self {
+        Self {
+            metric,
+            has_spread,
+            marks_short_runs: false,
+            marks_unclear: false,
+            traffic_unit: None,
+        }
+    }
+}
+
+/// Builds the columns of values for tables that share one legend.
+#[derive(Clone)]
+pub(super) struct CellFormatter<'a> {
+    report: &'a Report,
+    medium: Medium,
+    legend: Legend,
+}
+
+impl<'a> CellFormatter<'a> {
+    pub(super) fn new(report: &'a Report, medium: Medium) -> Self {
+        Self {
+            report,
+            medium,
+            legend: Legend::default(),
+        }
+    }
+
+    /// Returns the legend of the marks in the columns that were built so far.
+    pub(super) const fn legend(&self) -> &Legend {
+        &self.legend
+    }
+
+    /// Builds a column with the value of one metric at each of `points`. If `bound_ms`, the latency
+    /// of an ideal load balancer, is given, an extra cell at the bottom shows it.
+    pub(super) fn column(
+        &mut self,
+        header: &str,
+        style: CellStyle<'_>,
+        points: &[Option<usize>],
+        bound_ms: Option<f64>,
+    ) -> Column {
+        let cell = |point: &Option<usize>| match point {
+            Some(point) if self.medium == Medium::Page => self.page_cell(*point, style),
+            Some(point) => self.cell(*point, style),
+            None => Estimate::default(),
+        };
+        let mut cells: Vec<Estimate> = points.iter().map(cell).collect();
+        if let Some(mean) = bound_ms {
+            let bound = Interval {
+                mean,
+                half_width: None,
+                is_lower_bound: false,
+            };
+            cells.push(Estimate {
+                unit: "ms",
+                ..number::estimate(bound).into()
+            });
+        }
+        Column::estimates(header, cells)
+    }
+
+    /// Formats the value of one metric at one point, with marks such as `~` for runs that are too short.
+    /// Adds the meaning of each mark to the legend.
+    fn cell(&mut self, point: usize, style: CellStyle<'_>) -> Estimate {
+        let row = &self.report.rows[point];
+        let cell = row.cell(style.metric);
+        let is_downtime = style.metric.id == MetricId::DowntimeS;
+        let estimate = if row.have_all_failed(style.metric) {
+            "all fail".to_owned().into()
+        } else if let (Some(unit), Some(cell)) = (style.traffic_unit, cell) {
+            let shown = if style.has_spread {
+                cell
+            } else {
+                cell.without_half_width()
+            };
+            unit.format(shown.estimate)
+        } else if style.has_spread || is_downtime {
+            metrics::format_with_spread(row, style.metric)
+        } else {
+            metrics::format_cell(style.metric, cell.map(Cell::without_half_width))
+        };
+
+        let marks = self.mark_cell(row, style);
+
+        if let Some(cell) = cell {
+            self.explain_notation(cell);
+        }
+        if estimate.half_width.is_some() {
+            self.legend.add(INTERVAL_LEGEND);
+        }
+        if is_downtime
+            && let Some(downtime) = &row.downtime
+            && metrics::shows_downtime_range(downtime, row.missed_downtime_limit_s())
+        {
+            self.legend.add("downtime: median (range)");
+        }
+
+        Estimate {
+            marks,
+            ..estimate.into()
+        }
+    }
+
+    /// Returns the marks of a cell in `row`, such as `?~`, and records them for the legend.
+    fn mark_cell(&mut self, row: &Row, style: CellStyle<'_>) -> String {
+        let mut symbols = String::new();
+        if style.marks_unclear && row.slo.verdict == Some(SloVerdict::Unclear) {
+            symbols.push('?');
+            self.legend.add("? unclear verdict");
+        }
+        if style.marks_short_runs && row.is_too_short() {
+            symbols.push('~');
+            let meaning = if self.report.has_short_runs_with_full_server() {
+                "~ depends on the length of the run"
+            } else {
+                "~ runs too short"
+            };
+            self.legend.add(meaning);
+        }
+        symbols
+    }
+
+    /// Adds to the legend how to read `cell`, if its value is not a plain number.
+    fn explain_notation(&mut self, cell: Cell) {
+        if cell.estimate.is_lower_bound && cell.no_response.is_none() {
+            self.legend.add(GROWING_LEGEND);
+        }
+        if cell.is_upper_bound {
+            self.legend.add("< still falling when the run ends");
+        }
+        if cell.range.is_some() {
+            self.legend.add("count: mean (range)");
+        }
+        if cell.no_response == Some(NoResponse::MostFailed) {
+            self.legend.add("most fail (latency of the rest)");
+        }
+    }
+
+    /// Like [`Self::cell`], but adds what only the HTML report shows: the bar, the SLO limit and the
+    /// verdict.
+    fn page_cell(&mut self, point: usize, style: CellStyle<'_>) -> Estimate {
+        let report = self.report;
+        let row = &report.rows[point];
+        let metric = style.metric;
+        let limit = match row.check_of(metric) {
+            Some((slo::Limit::Bound(bound), _)) => Some(bound.bound),
+            _ => None,
+        };
+
+        let mut text = self.cell(point, style);
+        if metric.id == MetricId::DowntimeS && row.is_unrecovered() {
+            text.parts
+                .remark
+                .get_or_insert_with(|| NOT_RECOVERED.to_owned());
+        }
+        Estimate {
+            parts: text.parts,
+            marks: text.marks,
+            verdict: report.find_decided_verdict(point, metric),
+            is_capacity_limit: report
+                .capacity
+                .as_ref()
+                .is_some_and(|capacity| capacity.is_limit(point)),
+            ..with_bar(point, metric, row.cell(metric), limit)
+        }
+    }
+}
+
+/// Returns the index in `metrics` of the metric that gets the mark `~`, because runs that are too short
+/// distort it: the p99 after an incident, or else the first latency, or else the first metric.
+pub(super) fn find_short_run_metric(metrics: &[&Metric]) -> usize {
+    let rank = |index: &usize| match metrics[*index].id {
+        MetricId::AfterwardLatencyMsP99 => 0,
+        id if id.error_rate_of_latency().is_some() => 1,
+        _ => 2,
+    };
+    (0..metrics.len()).min_by_key(rank).unwrap_or(0)
+}

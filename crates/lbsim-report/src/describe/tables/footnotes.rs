@@ -1,0 +1,47 @@
+//! Writes the lines below the tables of results.
+
+use sim_core::metrics::columns::Feature;
+
+use super::legend::Legend;
+use crate::analysis::report::{Report, Row};
+use crate::describe::slo::{describe_baseline, describe_shown_downtime, describe_slo};
+use crate::describe::{Medium, labels, periods};
+
+const REPLAY_LEGEND: &str =
+    "All runs replay the same traffic, so the interval does not cover another day's traffic.";
+
+/// Returns the lines below the tables, which show the `legend`, list the limits of the SLO, and
+/// explain labels such as `#2`. The legend is wrapped at `width` characters.
+pub(super) fn write(report: &Report, legend: &Legend, medium: Medium, width: usize) -> Vec<String> {
+    let mut lines = legend.to_lines(width);
+
+    let is_replayed = |row: &Row| row.runs > 1 && periods::has_trace(&row.scenario);
+    if report.rows.iter().any(is_replayed) {
+        lines.push(REPLAY_LEGEND.to_owned());
+    }
+    if report.rows.iter().any(Row::has_stand_ins) {
+        lines.push("A row without an incident shows the values of its whole run.".to_owned());
+    }
+    if report
+        .metrics
+        .shown
+        .iter()
+        .any(|metric| metric.feature == Some(Feature::Baseline))
+    {
+        lines.push(describe_baseline(report).to_owned());
+    }
+
+    // The page defines the downtime in its sidebar, so that the first chart fits on the screen.
+    if medium == Medium::Terminal {
+        lines.extend(describe_shown_downtime(report));
+    }
+
+    // The sidebar of the page lists the limits, but not to which points they apply.
+    let slos = describe_slo(report);
+    let is_for_some = report.rows.iter().any(|row| row.slo.verdict.is_none());
+    if medium == Medium::Terminal || slos.len() > 1 || is_for_some {
+        lines.extend(slos);
+    }
+    lines.extend(labels::footnotes(report));
+    lines
+}

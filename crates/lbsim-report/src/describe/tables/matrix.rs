@@ -1,0 +1,282 @@
+//! Builds the *matrices*, which are tables of results that each show a single metric, with one column
+//! for each value of a swept parameter.
+
+use sim_core::metrics::{Metric, MetricId};
+
+use super::cells::{CellFormatter, CellStyle, find_short_run_metric};
+use super::footnotes;
+use super::label_columns::label_matrix_rows;
+use super::legend::explain_bound;
+use super::row_summary::{list_summarized_texts, summarize_rows};
+use crate::analysis::comparison::Dimension;
+use crate::analysis::report::Report;
+use crate::describe::dropped_dimensions::DroppedDimensions;
+use crate::describe::page_column::explain_metric;
+use crate::describe::{Captioned, Medium, labels};
+use crate::format::metrics::{self, TrafficUnit};
+use crate::format::table::{Column, Table};
+
+/// One table per metric.
+pub(super) struct Matrices {
+    pub tables: Vec<Captioned>,
+    /// Whether all tables fit the width with their confidence intervals, and in one piece.
+    pub has_room: bool,
+}
+
+/// Builds a table for each of the `tabulated` metrics, with one column per value of `axis`, for a `width`
+/// in characters. A metric that is 0 at every point gets a line of text instead.
+pub(super) fn build(
+    report: &Report,
+    axis: &Dimension,
+    tabulated: &[&Metric],
+    medium: Medium,
+    width: usize,
+) -> Matrices {
+    let formatter = CellFormatter::new(report, medium);
+    let builder = Builder {
+        report,
+        medium,
+        width,
+        formatter,
+    };
+    builder.build_all(axis, tabulated)
+}
+
+/// The parts of the table of one metric that do not depend on the available width.
+struct Matrix<'a> {
+    /// The dimension whose values label the columns.
+    axis: &'a Dimension,
+    dropped: DroppedDimensions<'a>,
+    /// The rows of the grid that the table shows.
+    rows: Vec<&'a [Option<usize>]>,
+    /// The columns on the right, which summarize each row.
+    summary: Vec<Column>,
+}
+
+/// Where a matrix names the parameter whose values label its columns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AxisName {
+    /// In the header of the first column: `servers=10`.
+    Inline,
+    /// On a line of its own, where the name cannot widen a column.
+    Above,
+}
+
+struct Builder<'a> {
+    report: &'a Report,
+    medium: Medium,
+    /// The width in characters that a table should not exceed.
+    width: usize,
+    formatter: CellFormatter<'a>,
+}
+
+impl<'a> Builder<'a> {
+    fn build_all(mut self, axis: &'a Dimension, tabulated: &[&Metric]) -> Matrices {
+        let report = self.report;
+        let has_errors = tabulated
+            .iter()
+            .any(|metric| matches!(metric.id, MetricId::Errors | MetricId::ErrorRate));
+
+        let (mut zero_metrics, mut table_metrics): (Vec<&Metric>, Vec<_>) = tabulated
+            .iter()
+            .partition(|metric| report.is_zero_everywhere(metric));
+        // Keep one table even if all metrics are 0, because the SLO verdicts need a table to appear
+        // in.
+        if table_metrics.is_empty() {
+            table_metrics.push(zero_metrics.remove(0));
+        }
+
+        let mut tables = Vec::new();
+        let mut has_room = true;
+        let marks_unclear = report.capacity.is_some() && self.medium == Medium::Terminal;
+        let short_run_index = find_short_run_metric(&table_metrics);
+        for (index, metric) in table_metrics.into_iter().enumerate() {
+            let is_first = index == 0;
+            let style = CellStyle {
+                marks_short_runs: index == short_run_index,
+                marks_unclear: is_first && marks_unclear,
+                traffic_unit: TrafficUnit::choose(&report.rows, metric),
+                ..CellStyle::new(metric, !report.metrics.is_supporting(metric))
+            };
+
+            let dropped = self.find_dropped_dimensions(style, is_first);
+            let mut rows: Vec<_> = report.grid.cells.iter().map(Vec::as_slice).collect();
+            rows.retain(|row| {
+                row.iter()
+                    .flatten()
+                    .all(|point| dropped.keeps_point(*point))
+            });
+            let summary = if is_first {
+                summarize_rows(report, self.medium, axis, &rows, !has_errors)
+            } else {
+                Vec::new()
+            };
+            let matrix = Matrix {
+                axis,
+                dropped,
+                rows,
+                summary,
+            };
+
+            let (table, fits) = self.fit_matrix(&matrix, style);
+            has_room &= fits;
+            let omitted: &[&Metric] = if is_first { &zero_metrics } else { &[] };
+            tables.push(Captioned {
+                preface: self.write_preface(metric, omitted),
+                title: Some(self.write_title(&matrix, style)),
+                table,
+                footnotes: Vec::new(),
+            });
+        }
+
+        if let Some(last) = tables.last_mut() {
+            last.footnotes =
+                footnotes::write(report, self.formatter.legend(), self.medium, self.width);
+            for follower in &axis.followers {
+                last.footnotes.push(self.describe_follower(follower));
+            }
+        }
+        Matrices { tables, has_room }
+    }
+
+    /// Finds the dimensions whose rows would be copies in a matrix with `style`. With `has_summary`, the
+    /// rows must also agree in what [`summarize_rows`] shows.
+    fn find_dropped_dimensions(
+        &self,
+        style: CellStyle<'_>,
+        has_summary: bool,
+    ) -> DroppedDimensions<'a> {
+        let report = self.report;
+        // A search has a result for each row of the grid.
+        if has_summary && report.capacity.is_some() {
+            return DroppedDimensions::default();
+        }
+
+        DroppedDimensions::find(report, style.metric, |point| {
+            let row = &report.rows[point];
+            (
+                style.marks_short_runs && row.is_too_short(),
+                report.find_decided_verdict(point, style.metric),
+                has_summary.then(|| list_summarized_texts(row)),
+            )
+        })
+    }
+
+    /// Builds the table of `matrix` in the first layout that fits the width. Also returns whether the
+    /// table fits with its confidence intervals.
+    ///
+    /// The intervals are dropped only if the values themselves are too wide. If only the headers or the
+    /// summary columns are, the name of the axis moves above the headers, or else the table is split.
+    fn fit_matrix(&mut self, matrix: &Matrix<'_>, style: CellStyle<'_>) -> (Table, bool) {
+        let previous_formatter = self.formatter.clone();
+        if self.medium == Medium::Terminal {
+            let table = self.build_matrix(matrix, style, AxisName::Inline);
+            if table.width() <= self.width {
+                return (table, true);
+            }
+        }
+
+        let table = self.build_matrix(matrix, style, AxisName::Above);
+        if table.width_of_cells(matrix.summary.len()) <= self.width {
+            let fits = table.width() <= self.width;
+            return (table, fits);
+        }
+
+        // The legend must not explain the intervals that the table no longer has.
+        self.formatter = previous_formatter;
+        let without_spread = CellStyle {
+            has_spread: false,
+            ..style
+        };
+        (
+            self.build_matrix(matrix, without_spread, AxisName::Inline),
+            false,
+        )
+    }
+
+    /// Returns the title of `matrix`: its metric, the unit of its cells, and any remarks.
+    fn write_title(&self, matrix: &Matrix<'_>, style: CellStyle<'_>) -> String {
+        let name = match style.traffic_unit {
+            Some(unit) => format!("{} in {}", metrics::label(style.metric), unit.name),
+            None => metrics::label_with_unit(style.metric),
+        };
+
+        let mut remarks = Vec::new();
+        if self.medium == Medium::Page || metrics::includes_warmup(style.metric) {
+            remarks.extend(explain_metric(style.metric).map(str::to_owned));
+        }
+        remarks.extend(matrix.dropped.describe(self.report));
+
+        match self.medium {
+            _ if remarks.is_empty() => name,
+            Medium::Terminal => format!("{name} ({})", remarks.join("; ")),
+            Medium::Page => format!("{name}\n{}", remarks.join("; ")),
+        }
+    }
+
+    /// Returns the preface of the table of `metric`, which names the `zero_metrics`. Those metrics get
+    /// no tables of their own.
+    fn write_preface(&self, metric: &Metric, zero_metrics: &[&Metric]) -> Vec<String> {
+        let mut preface = Vec::new();
+        for zero_metric in zero_metrics {
+            let label = metrics::label_with_unit(zero_metric);
+            preface.push(format!("{label}: 0 at every point"));
+        }
+
+        let has_bound = self.report.lower_bounds_ms(metric).is_some();
+        preface.extend(explain_bound(self.medium, has_bound));
+        preface
+    }
+
+    /// Returns the footnote for a key that varies together with the columns of a per-metric table.
+    fn describe_follower(&self, follower: &Dimension) -> String {
+        let values: Vec<_> = self
+            .report
+            .grid
+            .points_by_column()
+            .map(|points| labels::value(self.report, follower, follower.value_of(points[0])))
+            .collect();
+        format!(
+            "`{}` varies with the columns: {}.",
+            follower.key,
+            values.join(", ")
+        )
+    }
+
+    /// Builds the table of one metric, with one column per value of the axis of `matrix`.
+    fn build_matrix(
+        &mut self,
+        matrix: &Matrix<'_>,
+        style: CellStyle<'_>,
+        placement: AxisName,
+    ) -> Table {
+        let report = self.report;
+        let axis = matrix.axis;
+        let bounds_ms = report.lower_bounds_ms(style.metric);
+        let mut columns = label_matrix_rows(report, &matrix.dropped, bounds_ms.is_some());
+        let label_count = columns.len();
+
+        let axis_name = labels::axis(report, axis);
+        let axis_prefix = format!("{axis_name}=");
+        for (index, value) in axis.values.iter().enumerate() {
+            let mut header = labels::value(report, axis, value);
+            // In plain text, a line of bare values looks like a row of results.
+            if index == 0 && placement == AxisName::Inline {
+                header.insert_str(0, &axis_prefix);
+            }
+            let points: Vec<_> = matrix.rows.iter().map(|row| row[index]).collect();
+            let bound_ms = bounds_ms.as_ref().map(|bounds_ms| bounds_ms[index]);
+            columns.push(self.formatter.column(&header, style, &points, bound_ms));
+        }
+        columns.extend_from_slice(&matrix.summary);
+
+        let later_values = label_count + 1..label_count + axis.values.len();
+        let table = Table::fitting(columns, self.width)
+            .labels(label_count)
+            .prefix_after_split(later_values, axis_prefix);
+        match placement {
+            AxisName::Inline => table,
+            AxisName::Above => table.group(label_count, axis_name),
+        }
+    }
+}

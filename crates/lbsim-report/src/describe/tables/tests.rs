@@ -1,0 +1,96 @@
+//! Tests the tables of a sweep with invented results, as the terminal prints them.
+
+use sim_core::metrics::MetricId;
+
+use super::legend::INTERVAL_LEGEND;
+use super::*;
+use crate::analysis::comparison::fixtures::results_from_csv;
+use crate::format::metrics::WITH_WARMUP;
+use crate::format::style;
+
+/// Returns the title, the table and the footnotes of the metric `id`, for a terminal with `width`
+/// columns. `csv` has spaces in place of line breaks.
+fn print(csv: &str, id: MetricId, width: usize) -> String {
+    let mut swept = results_from_csv(&csv.replace(' ', "\n"));
+    swept.extra_metrics = vec![id.metric()];
+    let Captioned {
+        title,
+        table,
+        footnotes,
+        ..
+    } = results(&Report::new(&swept), false, width).remove(0);
+    style::plain(&format!(
+        "{}\n{table}{}",
+        title.unwrap_or_default(),
+        footnotes.join("\n")
+    ))
+}
+
+/// The headers `POLICY` and `heartbeat interval=1s`, a cell such as `20 ± 13` and two gaps take
+/// 6 + 21 + 7 + 4 = 38 columns. The cells alone take 1 + 7 + 7 + 4 = 19 columns.
+#[test]
+fn only_wide_cells_cost_a_table_its_intervals() {
+    let csv = "heartbeat.interval,policy,view_age_ms_p50 \
+               1s,a,19 1s,a,21 1s,b,29 1s,b,31 2s,a,19 2s,a,21 2s,b,29 2s,b,31";
+    for (width, has_intervals, is_name_inline) in [
+        (38, true, true),
+        (37, true, false),
+        (19, true, false),
+        (18, false, true),
+    ] {
+        let text = print(csv, MetricId::ViewAgeMsP50, width);
+        assert_eq!(text.contains("20 ± 13"), has_intervals, "{width}: {text}");
+        assert_eq!(
+            text.contains(INTERVAL_LEGEND),
+            has_intervals,
+            "{width}: {text}"
+        );
+        assert_eq!(
+            text.contains("interval=1s"),
+            is_name_inline,
+            "{width}: {text}"
+        );
+    }
+}
+
+#[test]
+fn a_summary_column_does_not_cost_a_table_its_intervals() {
+    let csv = "x,policy,latency_ms_p99,success_rate \
+               1,a,19,1 1,a,21,1 1,b,29,1 1,b,31,1 2,a,19,1 2,a,21,1 2,b,29,0.999 2,b,31,0.999";
+    let text = print(csv, MetricId::LatencyMsP99, 29);
+    assert!(text.contains("20 ± 13") && text.contains("0.1%"), "{text}");
+}
+
+#[test]
+fn traffic_has_its_unit_in_the_title_and_equal_rows_are_printed_once() {
+    let csv = "x,policy,control_bytes_per_s 1,a,14400 1,b,14400 2,a,2160000 2,b,2160000";
+    let expected = [
+        "control traffic in kB/s (the same for every policy)",
+        "POLICY   x=1      2",
+        "all     14.4  2,160\n",
+    ];
+    assert_eq!(
+        print(csv, MetricId::ControlBytesPerS, 100),
+        expected.join("\n")
+    );
+}
+
+#[test]
+fn rows_with_equal_latencies_stay_if_their_errors_differ() {
+    let csv = "x,policy,latency_ms_p99,success_rate 1,a,5,1 1,b,5,1 2,a,7,1 2,b,7,0.999";
+    let text = print(csv, MetricId::LatencyMsP99, 100);
+    assert!(
+        text.contains("0.1%") && !text.contains("the same"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_count_of_the_whole_run_says_that_it_includes_the_warmup() {
+    for runs in ["1,a,3 2,a,4", "1,a,3 1,b,4 2,a,5 2,b,6"] {
+        for id in [MetricId::FalseFailuresTotal, MetricId::Errors] {
+            let text = print(&format!("x,policy,{} {runs}", id.name()), id, 100);
+            assert_eq!(text.contains(WITH_WARMUP), id != MetricId::Errors, "{text}");
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Formats a verdict on the SLO, with the limits that have caused it: `missed (p99)`.
+
+use lbsim_runner::results::slo::{Limit, SloVerdict};
+use sim_core::util::format::unique;
+
+use super::slo::name_limit;
+use crate::analysis::report::Row;
+use crate::analysis::verdict::is_at_capacity;
+use crate::format::style;
+
+/// Formats the SLO verdict in color. A missed or unclear verdict also names the limits that cause
+/// it: `missed (p99)`.
+pub(super) fn format_verdict(row: &Row) -> String {
+    match row.slo.verdict {
+        None => "-".to_owned(),
+        Some(SloVerdict::Met) => style_verdict(SloVerdict::Met),
+        Some(verdict) => style_verdict(verdict) + &name_limits(&[row], verdict),
+    }
+}
+
+/// Returns the word for `verdict` in its color.
+pub(super) fn style_verdict(verdict: SloVerdict) -> String {
+    match verdict {
+        SloVerdict::Met => style::pass(verdict),
+        SloVerdict::Missed => style::fail(verdict),
+        SloVerdict::Unclear => style::warn(verdict),
+    }
+}
+
+/// Names the SLO limits that have `verdict` in any of `rows`, as a suffix such as ` (p99, error rate)`.
+/// Returns an empty string if there are no such limits.
+pub(super) fn name_limits(rows: &[&Row], verdict: SloVerdict) -> String {
+    let mut names = Vec::new();
+    for row in rows {
+        // Unless the fleet is full, its queues need not have grown. The runs are then too short to tell, or
+        // end before their faults do.
+        let needs_longer_runs = verdict == SloVerdict::Unclear && !is_at_capacity(&row.scenario);
+        for limit in row.limits_with(verdict) {
+            names.push(match limit {
+                Limit::SteadyQueues if needs_longer_runs => "run length".to_owned(),
+                _ => name_limit(limit),
+            });
+        }
+    }
+
+    match &unique(names.into_iter())[..] {
+        [] => String::new(),
+        names => format!(" ({})", names.join(", ")),
+    }
+}
