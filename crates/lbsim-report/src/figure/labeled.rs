@@ -3,7 +3,6 @@
 
 use std::iter::once;
 
-use super::append_remarks;
 use super::lines::{
     Arrangement, FACET_SIZE, Facet, Frame, LegendEntry, Line, LineChart, MAX_COLUMNS, PAGE_WIDTH,
     PageLayout, PagePlot, PageRow, SWATCH_WIDTH, count_columns, draw_swatch,
@@ -11,7 +10,7 @@ use super::lines::{
 use super::svg::{
     BOLD_WIDTH_FACTOR, CHARACTER_WIDTH, Canvas, LINE_HEIGHT, PADDING, Panel, SOFT_INK, text_width,
 };
-use crate::format::{break_line, style};
+use crate::format::{append_remarks, break_line, style};
 
 /// The height of a plot in pixels, unless its labels need more.
 const PLOT_HEIGHT: f64 = 260.0;

@@ -47,6 +47,14 @@ pub fn join_with_and(texts: &[String]) -> String {
     }
 }
 
+/// Returns `title`, followed by any `remarks` in parentheses.
+pub(crate) fn append_remarks(title: &str, remarks: &[String]) -> String {
+    match remarks {
+        [] => title.to_owned(),
+        _ => format!("{title} ({})", remarks.join("; ")),
+    }
+}
+
 /// Returns `text` with its first letter in upper case.
 pub fn capitalize(text: &str) -> String {
     let mut characters = text.chars();

@@ -1,0 +1,184 @@
+//! Reads the values of one metric from a report, in the form that both its bars and its curves need.
+
+use lbsim_runner::results::censor::NoResponse;
+use lbsim_runner::results::slo::Limit;
+use sim_core::metrics::{Metric, MetricId};
+
+use crate::analysis::report::{Report, Row};
+use crate::describe::dropped_dimensions::DroppedDimensions;
+use crate::describe::tables::GROWING_LEGEND;
+use crate::describe::{common, labels};
+use crate::figure::lines::{Mark, Sample};
+use crate::figure::scale::Extent;
+use crate::format::join_truncated;
+use crate::format::metrics::{self, TrafficUnit, WITH_WARMUP};
+
+/// The metrics that get no mark if the runs are too short, because they need no time for the queues to
+/// settle. The errors and the downtime of an incident do not rest on the time afterward.
+const INDEPENDENT_OF_QUEUES: [MetricId; 5] = [
+    MetricId::Errors,
+    MetricId::DowntimeS,
+    MetricId::DetectionMsMean,
+    MetricId::FalseFailuresTotal,
+    MetricId::ControlBytesPerS,
+];
+
+/// The values of one metric at all points, in the unit of the chart's axis, with their caveats.
+pub(super) struct MetricValues<'a> {
+    pub report: &'a Report,
+    pub metric: &'a Metric,
+    /// The factor from the metric's unit to the unit of the axis, such as 100 for a fraction.
+    pub factor: f64,
+    /// The title of the metric's axis, such as `p99 latency in ms`.
+    pub axis_title: String,
+    /// The SLO limit that the user set and that applies to the metric, in the unit of the axis.
+    /// `None` unless all points have the same limit.
+    pub limit: Option<f64>,
+}
+
+impl<'a> MetricValues<'a> {
+    pub(super) fn new(report: &'a Report, metric: &'a Metric) -> Self {
+        let (factor, axis_title) = if metric.is_fraction() {
+            (100.0, format!("{} (%)", metrics::label(metric)))
+        } else if let Some(unit) = TrafficUnit::choose(&report.rows, metric) {
+            (
+                1.0 / unit.bytes_per_s,
+                format!("{} in {}", metrics::label(metric), unit.name),
+            )
+        } else {
+            (1.0, metrics::label_with_unit(metric))
+        };
+        let limit_of = |row: &Row| match row.check_of(metric)? {
+            (Limit::Bound(bound), _) if row.study.slo.bounds().contains(bound) => {
+                Some(factor * bound.bound)
+            }
+            _ => None,
+        };
+        let limit = common(report.rows.iter().map(limit_of)).flatten();
+        Self {
+            report,
+            metric,
+            factor,
+            axis_title,
+            limit,
+        }
+    }
+
+    /// Returns the value of the metric at `point`, as a sample at the horizontal position `x`.
+    pub(super) fn sample(&self, point: usize, x: f64) -> Sample {
+        let row = &self.report.rows[point];
+        let cell = match row.cell(self.metric) {
+            Some(cell) if cell.estimate.mean.is_finite() => cell,
+            _ => return Sample::new(x, None),
+        };
+        let mut sample = Sample::new(x, Some(self.factor * cell.estimate.mean));
+        let have_most_failed = cell.no_response == Some(NoResponse::MostFailed);
+        if cell.no_response.is_some() && !have_most_failed {
+            sample.marks.push(Mark::Timeout);
+        } else if cell.estimate.is_lower_bound {
+            sample.marks.push(Mark::Growing);
+        } else {
+            sample.half_width = self.factor * cell.estimate.half_width.unwrap_or(0.0);
+        }
+        if have_most_failed || self.metric.id.is_latency() && row.exceeds_error_limit {
+            sample.marks.push(Mark::Errors);
+        }
+        if row.is_too_short() && !INDEPENDENT_OF_QUEUES.contains(&self.metric.id) {
+            let has_full_server = self.report.has_short_runs_with_full_server();
+            sample.marks.push(Mark::TooShort { has_full_server });
+        }
+        sample
+    }
+
+    pub(super) fn samples(&self) -> impl Iterator<Item = Sample> {
+        self.report
+            .grid
+            .points()
+            .map(|point| self.sample(point, 0.0))
+    }
+
+    /// Returns the range of the values. The SLO limit and `others` count as values too, so that they
+    /// fit on the axis.
+    pub(super) fn extent(&self, others: &[f64]) -> Extent {
+        let mut values: Vec<f64> = self.samples().filter_map(|sample| sample.y).collect();
+        values.extend(self.limit);
+        values.extend(others);
+        let low = values.iter().copied().reduce(f64::min).unwrap_or(0.0);
+        let high = values.iter().copied().reduce(f64::max).unwrap_or(0.0);
+
+        let mut bottom = low;
+        let mut top = high;
+        for sample in self.samples() {
+            if let Some(y) = sample.y {
+                bottom = bottom.min(y - sample.half_width);
+                top = top.max(y + sample.half_width);
+            }
+        }
+        if self.metric.is_fraction() {
+            top = top.min(self.factor.max(high));
+        }
+        Extent {
+            bottom,
+            low,
+            high,
+            top,
+        }
+    }
+
+    /// Returns the sentences that explain the chart.
+    pub(super) fn notes(&self, has_lines: bool) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.samples().any(|sample| sample.half_width > 0.0) {
+            let shapes = if has_lines { "Bands" } else { "Whiskers" };
+            notes.push(format!("{shapes} are 95% confidence intervals."));
+        }
+        let is_missing = |point: &usize| self.sample(*point, 0.0).y.is_none();
+        let missing: Vec<usize> = (0..self.report.rows.len()).filter(is_missing).collect();
+        if !has_lines {
+            let is_growing = self
+                .samples()
+                .any(|sample| sample.marks.contains(&Mark::Growing));
+            notes.extend(is_growing.then(|| format!("{GROWING_LEGEND}.")));
+        } else if let names @ [_, ..] = &labels::points(self.report, &missing)[..] {
+            let metric = metrics::label(self.metric);
+            notes.push(format!(
+                "There is no {metric} for {}.",
+                join_truncated(names)
+            ));
+        }
+        notes
+    }
+
+    /// Finds the dimensions whose lines or bars would be copies of each other.
+    pub(super) fn find_dropped_dimensions(&self) -> DroppedDimensions<'a> {
+        DroppedDimensions::find(self.report, self.metric, |point| {
+            let errors = self.describe_errors(&self.report.rows[point]);
+            (self.sample(point, 0.0).marks, errors)
+        })
+    }
+
+    /// Lists what a reader must know about the chart besides its title.
+    pub(super) fn list_remarks(&self, dropped: &DroppedDimensions<'_>) -> Vec<String> {
+        let warmup = metrics::includes_warmup(self.metric).then(|| WITH_WARMUP.to_owned());
+        warmup
+            .into_iter()
+            .chain(dropped.describe(self.report))
+            .collect()
+    }
+
+    /// Returns a text such as `10% errors` if the metric is a latency, and some of the requests that
+    /// it covers have failed. A policy that rejects requests would otherwise look best.
+    pub(super) fn describe_errors(&self, row: &Row) -> Option<String> {
+        let id = self.metric.id.error_rate_of_latency()?;
+        let errors = match self.metric.scope {
+            Some(class) => id.in_scope(class).metric(),
+            // A row without an incident shows the latency of its whole run.
+            None if row.downtime.is_none() => MetricId::ErrorRate.metric(),
+            None => id.metric(),
+        };
+
+        let rate = row.cell(errors)?.estimate;
+        let text = metrics::format_error_rate(rate.mean, rate.is_lower_bound);
+        (rate.mean > 0.0).then(|| format!("{text} errors"))
+    }
+}
