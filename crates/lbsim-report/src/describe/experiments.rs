@@ -69,7 +69,7 @@ pub fn describe_lack_of_problem(explanation: &Explanation, report: &Report) -> O
         format!(
             "Nothing needs explaining: with {}, {} of the requests fail or take over {}.",
             name_point(explanation, report),
-            percentage(explanation.baseline.bad_share()),
+            percentage(explanation.original_score.bad_share()),
             number::millis(explanation.slow_ms)
         )
     })
@@ -109,7 +109,7 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
     let mut table = Table::new(header).numbers(1..);
     table.push(format_row(
         format!("as it is ({})", explanation.policy),
-        &explanation.baseline,
+        &explanation.original_score,
     ));
 
     let trials = list_trials(explanation, layout);
@@ -135,7 +135,7 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
         }
     }
 
-    let scores = once(&explanation.baseline).chain(trials.iter().map(|trial| &trial.score));
+    let scores = once(&explanation.original_score).chain(trials.iter().map(|trial| &trial.score));
     let bad_shares = scores.map(Score::bad_share).map(share_with_bar).collect();
     // Only the second column, `FAILED OR SLOW`, has bars.
     table.with_estimates(vec![Vec::new(), bad_shares])

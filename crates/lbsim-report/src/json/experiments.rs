@@ -105,7 +105,7 @@ impl<'a> ExplanationJson<'a> {
             policy: &explanation.policy,
             is_problem: explanation.is_problem,
             slow_ms: explanation.slow_ms,
-            baseline: ScoreJson::new(&explanation.baseline),
+            baseline: ScoreJson::new(&explanation.original_score),
             experiments: trials.collect(),
             not_tried: untried.collect(),
         }
