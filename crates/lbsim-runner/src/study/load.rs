@@ -392,7 +392,7 @@ mod tests {
             scenario: SCENARIO.to_owned(),
             ..Inputs::default()
         };
-        Sweep::new(inputs, loader).expect("valid")
+        Sweep::restore(inputs, loader).expect("valid")
     }
 
     #[test]
