@@ -47,6 +47,7 @@ fn threads_and_shards_change_nothing() {
 fn showing_the_results_of_shards_finishes_their_directory() {
     let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("whole --details --metric p95");
+    sandbox.sweep("shards --details --metric p90 --shard 0/20");
     for shard in 0..2 {
         sandbox.sweep(&format!("shards --details --metric p95 --shard {shard}/2"));
     }

@@ -1,15 +1,16 @@
 //! Opens a results directory for a sweep, and resumes the runs that its journals lack.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use sim_core::UserError;
 use sim_core::metrics::Metric;
 
 use super::journal::{self, Journal, Retention};
+use super::lock::Lock;
 use super::manifest::{
-    InitialManifest, TOOL, has_inputs, manifest_files, manifest_inputs, read_manifest,
-    write_manifest,
+    InitialManifest, TOOL, has_inputs, is_final, manifest_files, manifest_inputs, manifest_metrics,
+    read_manifest, write_manifest,
 };
 use super::saved_runs::{ExecuteOrSaveError, SavedRuns};
 use super::tables;
@@ -52,39 +53,6 @@ pub struct ResultsDir {
     stale_journals: Vec<PathBuf>,
     reused_runs: u64,
     _lock: Lock,
-}
-
-/// A lock on a results directory. Other commands must wait until the lock is dropped or the process
-/// ends.
-#[must_use]
-pub struct Lock {
-    _directory: Option<File>,
-}
-
-impl Lock {
-    /// Locks `directory`. If another command holds the lock, calls `on_wait` and then waits.
-    /// Several commands can hold the lock at once if they all pass `is_shared`.
-    ///
-    /// If the directory cannot be locked, as on Windows, the command continues without a lock.
-    pub fn acquire(directory: &Path, is_shared: bool, on_wait: impl FnOnce()) -> Self {
-        let file = File::open(directory).ok();
-        if let Some(file) = &file {
-            let attempt = if is_shared {
-                file.try_lock_shared()
-            } else {
-                file.try_lock()
-            };
-            if matches!(attempt, Err(TryLockError::WouldBlock)) {
-                on_wait();
-                let _ = if is_shared {
-                    file.lock_shared()
-                } else {
-                    file.lock()
-                };
-            }
-        }
-        Self { _directory: file }
-    }
 }
 
 impl ResultsDir {
@@ -151,12 +119,16 @@ impl ResultsDir {
 
         // A shard or an interrupted command writes no final manifest. Record new inputs now, so that
         // `read` cannot return the results of earlier inputs.
-        if previous["engine"] != ENGINE || !has_inputs(&previous, &sweep.inputs) {
+        let metrics: Vec<_> = access.metrics.iter().map(|metric| metric.name).collect();
+        let is_recorded = previous["engine"] == ENGINE
+            && has_inputs(&previous, &sweep.inputs)
+            && (is_final(&previous) || manifest_metrics(&previous) == metrics);
+        if !is_recorded {
             let initial = InitialManifest {
                 tool: TOOL,
                 engine: ENGINE,
                 inputs: &sweep.inputs,
-                metrics: access.metrics.iter().map(|metric| metric.name).collect(),
+                metrics,
                 is_shard: access.is_shard(),
                 files: manifest_files(&previous),
             };
@@ -281,6 +253,7 @@ mod tests {
 
     use super::*;
     use crate::fixtures;
+    use crate::store::check_inputs_unchanged;
 
     const SHARD: Access<'_> = Access {
         shard: Shard { index: 0, count: 2 },
@@ -305,6 +278,24 @@ mod tests {
             drop(ResultsDir::open(directory.path(), &sweep, second, || held = None).expect("ours"));
             assert_eq!(held.is_none(), waits, "{first:?}, {second:?}");
         }
+    }
+
+    #[test]
+    #[cfg_attr(not(unix), ignore = "needs Unix")]
+    fn an_exclusive_lock_waits_for_a_shard_that_has_brought_new_inputs() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let mut sweep = fixtures::sweep();
+        let inputs = sweep.inputs.clone();
+        drop(ResultsDir::open(directory.path(), &sweep, SHARD, || {}).expect("ours"));
+        let mut lock = Lock::acquire(directory.path(), true, || {});
+        assert!(check_inputs_unchanged(directory.path(), &inputs).is_ok());
+
+        sweep.inputs.details = true;
+        let mut shard = ResultsDir::open(directory.path(), &sweep, SHARD, || {}).ok();
+        assert!(shard.is_some());
+        lock.make_exclusive(|| shard = None);
+        assert!(shard.is_none());
+        assert!(check_inputs_unchanged(directory.path(), &inputs).is_err());
     }
 
     /// A batch system can start several shards at the same moment, and all of them open the

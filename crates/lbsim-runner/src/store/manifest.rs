@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use sim_core::UserError;
 
 use crate::sweep::Inputs;
 use crate::util::disk::write_atomically;
@@ -57,10 +58,10 @@ pub(super) struct Manifest<'a, E> {
 /// The field of the manifest that holds an [`OriginalReport`], or `null` once that report is replaced.
 pub const ORIGINAL_REPORT: &str = "original_report";
 
-/// Describes the HTML report that the simulating command wrote.
+/// Describes the HTML report that was written together with the tables.
 ///
-/// That report can show more than the directory saves: the experiments of `--why`,
-/// and the animation of a trace. It therefore cannot always be written again.
+/// If the simulating command wrote that report, it can show more than the directory saves: the experiments
+/// of `--why`, and the animation of a trace. It therefore cannot always be written again.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct OriginalReport {
     /// Whether the report shows the experiments of `--why`.
@@ -105,6 +106,16 @@ pub(super) fn manifest_inputs(manifest: &Value) -> Option<Inputs> {
     Inputs::deserialize(&manifest["inputs"]).ok()
 }
 
+/// Returns whether `manifest` was written after all runs had finished.
+pub(super) fn is_final(manifest: &Value) -> bool {
+    manifest.get("runs").is_some()
+}
+
+/// Returns the names of the metrics that `--metric` has requested.
+pub(super) fn manifest_metrics(manifest: &Value) -> Vec<&str> {
+    Vec::deserialize(&manifest["metrics"]).unwrap_or_default()
+}
+
 /// Returns the file names that a manifest lists. Skips any name with a path, because a path could
 /// lead out of the results directory.
 pub(super) fn manifest_files(manifest: &Value) -> Vec<&str> {
@@ -132,7 +143,22 @@ pub fn has_manifest(directory: &Path) -> bool {
 /// Returns whether `directory` has its tables and its final manifest. Both are missing if only shards
 /// have run, or if the command was stopped.
 pub fn is_finished(directory: &Path) -> bool {
-    read_manifest(directory).get("runs").is_some()
+    is_final(&read_manifest(directory))
+}
+
+/// Checks that the manifest of `directory` still records `inputs`.
+///
+/// # Errors
+/// Fails if another command has recorded other inputs.
+pub fn check_inputs_unchanged(directory: &Path, inputs: &Inputs) -> Result<(), StoreError> {
+    if has_inputs(&read_manifest(directory), inputs) {
+        return Ok(());
+    }
+    let directory = directory.display();
+    let problem = format!("another sweep has started in `{directory}`, so no file was written");
+    Err(StoreError::Refused(
+        UserError::new(problem).with_file(directory),
+    ))
 }
 
 /// Returns whether `path` is one of the files that a command wrote to a results directory.

@@ -12,16 +12,18 @@
 
 mod directory;
 pub mod journal;
+mod lock;
 mod manifest;
 mod read;
 mod saved_runs;
 pub mod tables;
 mod write;
 
-pub use self::directory::{Access, Lock, ResultsDir};
+pub use self::directory::{Access, ResultsDir};
+pub use self::lock::Lock;
 pub use self::manifest::{
-    ORIGINAL_REPORT, OriginalReport, find_original_report, forget_original_report, has_manifest,
-    is_finished, is_result_file,
+    ORIGINAL_REPORT, OriginalReport, check_inputs_unchanged, find_original_report,
+    forget_original_report, has_manifest, is_finished, is_result_file,
 };
 pub use self::read::read;
 pub(crate) use self::saved_runs::StoredRun;

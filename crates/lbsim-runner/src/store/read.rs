@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
-use serde::Deserialize;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 use sim_core::metrics::metric;
 use sim_core::util::format::{group_digits, pluralize};
 
-use super::manifest::{TOOL, has_inputs, is_finished, manifest_inputs, read_manifest};
+use super::manifest::{
+    TOOL, has_inputs, is_finished, manifest_inputs, manifest_metrics, read_manifest,
+};
 use super::saved_runs::{SavedRuns, describe_other_engines};
 use crate::plan::Shard;
 use crate::plan::identity::ENGINE;
@@ -107,7 +108,7 @@ fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Result
         return Err(StoreError::Refused(error));
     }
 
-    let metric_names = Vec::<&str>::deserialize(&manifest["metrics"]).unwrap_or_default();
+    let metric_names = manifest_metrics(&manifest);
     Ok(Results {
         extra_metrics: metric_names.into_iter().filter_map(metric).collect(),
         ..Results::new(&sweep, &runs)

@@ -268,7 +268,7 @@ impl SmoothRoundRobin {
     }
 
     /// Moves a server to the place for `score`, which is `None` if the server is not usable. Returns
-    /// whether its bucket has changed, unless the server was deferred.
+    /// whether its bucket has changed, and always false for a server that was deferred.
     #[inline]
     pub(super) fn set_score(&mut self, server: ServerId, score: Option<f64>) -> bool {
         let Peer {
