@@ -34,7 +34,7 @@ pub fn fit_lines(text: &str) -> String {
 }
 
 /// Breaks one line into lines of at most `width` columns, unless a single word is wider. An indented
-/// `lbsim` or `grep` command gets backslashes, so that it can still be pasted into a shell.
+/// `lbsim`, `grep` or `gzip` command gets backslashes, so that it can still be pasted into a shell.
 pub fn break_line(line: &str, width: usize) -> Vec<String> {
     let text = line.trim_start_matches(' ');
     let indent = &line[..line.len() - text.len()];
@@ -45,7 +45,7 @@ pub fn break_line(line: &str, width: usize) -> Vec<String> {
     let is_command = !indent.is_empty()
         && match text.split_once(' ') {
             Some(("lbsim", _)) => text.contains(" --"),
-            Some(("grep" | "zgrep", _)) => true,
+            Some(("grep" | "zgrep" | "gzip", _)) => true,
             _ => false,
         };
     let continuation = if is_command { " \\" } else { "" };

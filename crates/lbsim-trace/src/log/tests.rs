@@ -202,6 +202,33 @@ fn naming_the_time_is_recommended_only_for_tables_and_json() {
 }
 
 #[test]
+fn naming_the_time_after_a_prefix_is_recommended_only_if_a_field_has_times() {
+    let prefix = "2026/11/24 10:00:00.137\tINFO\thttp.log.access\thandled request\t";
+    let request = r#"{"host": "shop:80", "duration": 0.031, "status": 200}"#;
+    let with_time = r#"{"at": 1795514400.137, "duration": 0.031, "status": 200}"#;
+    let message = r#"{"try_again": "2026/11/25 10:00:00.137"}"#;
+
+    for (objects, can_name) in [([message, request, request], false), ([with_time; 3], true)] {
+        let text = objects.map(|object| format!("{prefix}{object}")).join("\n");
+        let error = LogFormat::recognize(&text, &with_unit(None)).expect_err(&text);
+        let fix = error.fix().expect(&text);
+        assert_eq!(fix.contains("time=FIELD"), can_name, "{text}");
+        assert_eq!(fix.contains("format json"), !can_name, "{text}");
+    }
+}
+
+#[test]
+fn a_stray_line_of_caddy_does_not_hide_the_lines_of_another_logger() {
+    let stray = r#"{"ts":1795514400.137,"logger":"http.log.access","duration":0.031,"status":200}"#;
+    let other = r#"{"ts":1795514400.137,"logger":"shop","duration_ms":31,"status":200}"#;
+    for (lines, name) in [(DOMINANCE_RATIO, CADDY), (DOMINANCE_RATIO + 1, "JSON")] {
+        let text = format!("{other}\n").repeat(lines - 1) + stray;
+        let log = LogFormat::recognize(&text, &with_unit(Some(SECOND))).expect(name);
+        assert_eq!(log.name, name);
+    }
+}
+
+#[test]
 fn each_candidate_for_the_duration_has_its_rounded_median() {
     let start = r#"192.0.2.7 - - [24/Nov/2026:10:00:00 +0000] "GET /a HTTP/1.1" 200 5000"#;
     let lines = ["900000 0 999 1005", "7 0 999 1005", "31205 3 999 1005"];
