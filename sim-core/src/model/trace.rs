@@ -24,6 +24,9 @@ settings! {
         /// Unit of `service_time`. It is required unless the values, the name of the field or the format
         /// of the log give it.
         "service_time_unit" => service_time_unit_ns: Option<Nanos> = None, optional(UNIT), "from the file";
+        /// Workers per server in the fleet that wrote the log. The wait for one of them is subtracted from each
+        /// logged time. With `off`, nothing is subtracted. It does not change the simulated servers.
+        "workers" => workers: TraceWorkers = TraceWorkers::Detected, WorkersOrOff, "from the file";
         /// Field with the key of a request, for hashing policies and caches. `path` and `client` select the
         /// path and the client's address in any log.
         "key" => key: TraceField = TraceField::Detected, FieldOrOff, "from the file";
@@ -58,7 +61,7 @@ settings! {
         /// of them that fits the warm-up and the duration.
         "busy_times" => busy_times_ns: Option<Vec<Nanos>> = None, optional(WithRangeText("a list of times", ListOf(TIME))), "read from the file";
         /// Mean of the recorded service times, before `scale_service_time`. It gives the capacity, and the
-        /// defaults that follow from the service time. Failed requests are replayed with this time.
+        /// defaults that follow from the service time. A failed request is replayed with at least this time.
         "mean_service_time" => mean_service_ns: Option<Nanos> = None, optional(POSITIVE_TIME), "read from the file";
         => Self::check;
     }
@@ -85,6 +88,55 @@ pub enum TraceField {
     Off,
     /// The field with this name or number.
     Named(String),
+}
+
+/// The number of workers in each server of the fleet that wrote a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+pub enum TraceWorkers {
+    /// The number that the reader of the file finds, if any. As with [`TraceField::Detected`], it has no
+    /// effect until the caller has stated it.
+    Detected,
+    /// The logged times are used as they are.
+    Off,
+    /// The wait for one of this many workers is subtracted from each logged time.
+    Count(u32),
+}
+
+/// A number of workers, or `off`.
+struct WorkersOrOff;
+
+impl WorkersOrOff {
+    /// Returns the value type of a key that is present. Its range is that of a server's `concurrency`.
+    fn stated() -> impl ValueType<Option<u32>> {
+        or_off(count(1..=65_535))
+    }
+}
+
+impl ValueType<TraceWorkers> for WorkersOrOff {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<TraceWorkers> {
+        Some(match Self::stated().read(reader, item)? {
+            Some(workers) => TraceWorkers::Count(workers),
+            None => TraceWorkers::Off,
+        })
+    }
+
+    fn write(&self, workers: &mut TraceWorkers) -> Option<Value> {
+        match *workers {
+            TraceWorkers::Detected => None,
+            TraceWorkers::Off => Some(OFF.into()),
+            TraceWorkers::Count(workers) => Some(workers.into()),
+        }
+    }
+
+    fn check(&self, workers: &mut TraceWorkers, checker: &mut Checker) {
+        if let TraceWorkers::Count(workers) = *workers {
+            Self::stated().check(&mut Some(workers), checker);
+        }
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        Self::stated().list(key, keys);
+    }
 }
 
 /// The name or the number of a field.
