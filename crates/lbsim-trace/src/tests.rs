@@ -3,14 +3,18 @@
 
 use std::fmt::Write as _;
 use std::io::Write;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use proptest::prelude::*;
 use proptest::sample::Index;
+use sim_core::config::TraceField;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
+use super::order::MAX_KEPT;
+use super::pass::Pass;
 use super::*;
 
-fn open(path: &Path) -> io::Result<Source> {
+pub fn open(path: &Path) -> io::Result<Source> {
     Ok(Box::new(std::fs::File::open(path)?))
 }
 
@@ -44,7 +48,7 @@ struct Read {
     skipped: Option<SkippedLines>,
 }
 
-fn write_temporary_file(bytes: &[u8]) -> tempfile::NamedTempFile {
+pub fn write_temporary_file(bytes: &[u8]) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
     file.write_all(bytes).expect("written");
     file
@@ -209,7 +213,7 @@ fn joined_logs_are_replayed_in_order_of_time() {
 
 /// Whole seconds are spread randomly, which must not make the file count as unsorted.
 #[test]
-fn a_sorted_table_is_streamed() {
+fn a_sorted_table_stays_in_order() {
     for (header, step) in [("timestamp,duration_ms", 0.25), ("time_s,took_ms", 0.1_f64)] {
         let mut text = format!("{header}\n");
         for index in 0..100 {
@@ -221,7 +225,7 @@ fn a_sorted_table_is_streamed() {
         let file = write_temporary_file(text.as_bytes());
         let traces = Traces::new(open);
         let scan = traces.scan(&traces.file(file.path(), detected()));
-        assert!(scan.expect("readable").sorted.is_none(), "{header}");
+        assert!(scan.expect("readable").is_in_order, "{header}");
 
         let mut times = read(text.as_bytes(), &detected(), usize::MAX).times;
         times.dedup();
@@ -239,19 +243,102 @@ fn late_lines_of_a_stream_are_reported() {
         config: csv(),
     };
 
-    let mut requests = Requests::new(&file, None).expect("a trace");
-    let next = || requests.next().expect("readable");
+    let mut pass = Pass::new(&file, None).expect("a trace");
+    let next = || pass.next().expect("readable");
     assert_eq!(std::iter::from_fn(next).count(), 2);
 
-    let Requests::Streamed { reader, .. } = requests else {
-        panic!("it is not sorted in memory");
-    };
     let expected = BadLines {
         reason: BadLine::OutOfOrder { late_ns: SECOND },
         first_line: 3,
         count: 1,
     };
-    assert_eq!(reader.skipped.bad_lines, [expected]);
+    assert_eq!(pass.skipped().expect("a stream").bad_lines, [expected]);
+}
+
+/// The bytes that [`open_and_count`] has read.
+static BYTES_READ: AtomicUsize = AtomicUsize::new(0);
+
+fn open_and_count(path: &Path) -> io::Result<Source> {
+    struct Counted(Source);
+
+    impl io::Read for Counted {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let length = self.0.read(buffer)?;
+            BYTES_READ.fetch_add(length, Ordering::Relaxed);
+            Ok(length)
+        }
+    }
+
+    Ok(Box::new(Counted(open(path)?)))
+}
+
+/// Returns a table with one request per second. Its lines are long, so that the start of the file, from
+/// which the format is detected, is a small part of it.
+fn long_table(requests: usize, is_in_order: bool) -> String {
+    let mut seconds: Vec<usize> = (0..requests).collect();
+    if !is_in_order {
+        seconds.swap(5, 6);
+    }
+
+    let mut text = "at,work,user\n".to_owned();
+    for second in seconds {
+        writeln!(text, "{second}.5,1,{}", "a".repeat(500)).expect("memory");
+    }
+    text
+}
+
+#[test]
+fn a_file_is_parsed_once_for_all_runs_and_windows_unless_it_is_long() {
+    let window = TraceConfig {
+        window_ns: Some((1_000 * SECOND, 9_000 * SECOND)),
+        repeat: true,
+        scale_rate: 2.0,
+        workers: TraceWorkers::Off,
+        ..csv()
+    };
+    for (requests, is_in_order, configs, expected_reads) in [
+        (MAX_KEPT, true, vec![csv(), window.clone()], 1),
+        (MAX_KEPT, false, vec![window.clone(), csv()], 1),
+        (MAX_KEPT + 1, false, vec![csv(), window.clone()], 1),
+        // The first read finds where the window starts.
+        (MAX_KEPT + 1, false, vec![window.clone()], 2),
+        // The scan, the summary and each of the two runs stream the file.
+        (MAX_KEPT + 1, true, vec![csv()], 4),
+    ] {
+        let text = long_table(requests, is_in_order);
+        let file = write_temporary_file(text.as_bytes());
+        let traces = Traces::new(open_and_count);
+        BYTES_READ.store(0, Ordering::Relaxed);
+
+        for config in configs {
+            let summary = traces.summarize(file.path(), &config).expect("valid");
+            for _ in 0..2 {
+                let mut run = traces.open(file.path(), &summary.complete(&config));
+                let run = run.as_mut().expect("valid");
+                for _ in 0..requests {
+                    assert!(run.next().expect("readable").is_some());
+                }
+            }
+        }
+
+        let reads = BYTES_READ.load(Ordering::Relaxed) / text.len();
+        assert_eq!(reads, expected_reads, "{requests}, {is_in_order}");
+    }
+}
+
+#[test]
+fn a_window_is_the_same_however_its_file_is_read() {
+    let config = TraceConfig {
+        window_ns: Some((3 * SECOND, 7_500 * MILLISECOND)),
+        repeat: true,
+        ..csv()
+    };
+    let expected_ms = [0, 1_000, 2_000, 3_000, 4_000, 4_500, 5_500];
+    for (requests, is_in_order) in [(9, true), (MAX_KEPT + 1, true), (MAX_KEPT + 1, false)] {
+        let text = long_table(requests, is_in_order);
+        let times = read(text.as_bytes(), &config, expected_ms.len()).times;
+        assert_eq!(times, expected_ms.map(|ms| ms * MILLISECOND));
+    }
 }
 
 /// The comma is beyond the lines from which the format is detected, and all bad lines are allowed.

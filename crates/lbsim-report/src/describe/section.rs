@@ -12,6 +12,8 @@ pub enum Topic {
     Servers,
     /// The peak request rate.
     Load,
+    /// The servers and the latency in the replayed log.
+    Log,
     /// The interval of the heartbeats.
     Heartbeats,
     /// The interval of the gossip rounds.
@@ -37,6 +39,7 @@ impl Topic {
             Self::Setup => "Setup",
             Self::Servers => "Servers",
             Self::Load => "Load",
+            Self::Log => "Log",
             Self::Heartbeats => "Heartbeats",
             Self::Gossip => "Gossip",
             Self::Fault => "Fault",

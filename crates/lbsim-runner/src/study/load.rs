@@ -185,6 +185,11 @@ impl Loader {
         self
     }
 
+    /// Lets this loader use the traces that `other` has read, so that they are not parsed again.
+    pub fn share_traces_of(&mut self, other: &Self) {
+        self.traces = Arc::clone(&other.traces);
+    }
+
     /// Returns the path of the file that a scenario calls `name`, or why that file must not be read.
     /// Every access to such a file must get its path here.
     pub(crate) fn locate(&self, name: &str) -> Result<PathBuf, String> {
@@ -242,6 +247,7 @@ impl Loader {
         records: &mut FileRecords,
     ) -> ConfigResult<Study> {
         let mut document = document.clone();
+        let mut trace_summary = None;
         if let Some(trace) = document.trace() {
             if let Err(problem) = self.locate(&trace.file) {
                 let error = ConfigError::new(join(TRACE_KEY, "file"), problem);
@@ -250,6 +256,7 @@ impl Loader {
             let summary = self.summarize(&trace, records).map_err(trace_error)?;
             document.complete_trace(&summary.complete(&trace));
             document.limit_replications(&summary);
+            trace_summary = Some(Arc::new(summary));
         }
 
         // `Study::resolve` takes an `Fn`, which cannot borrow the saved texts mutably.
@@ -262,6 +269,7 @@ impl Loader {
         };
         let mut study = Study::resolve(&document, &read_file, &self.custom_policies)?;
 
+        study.trace_summary = trace_summary;
         self.add_trace_rate(&mut study, records);
         Ok(study)
     }
@@ -294,6 +302,13 @@ impl Loader {
         remember(&mut records.trace_summaries, key, || {
             self.traces.summarize(&self.locate(&trace.file)?, trace)
         })
+    }
+
+    /// Returns the number of servers in the log that `document` replays. Returns `None` if there is no such
+    /// log, or if it names no servers or is invalid. [`Self::load`] reports those errors.
+    pub fn count_logged_servers(&self, document: &Document) -> Option<u32> {
+        let summary = self.summarize(&document.trace()?, &mut FileRecords::default());
+        summary.ok()?.fleet.servers
     }
 
     /// Returns the digest of the scenario's trace file, or `None` if the scenario replays no trace.

@@ -20,6 +20,12 @@ use crate::study::{Document, FAULTS, POLICY};
 /// The command-line option that can set any scenario key.
 pub const SET: &str = "--set";
 
+/// The command-line option that replays an access log.
+pub const TRACE: &str = "--trace";
+
+/// The scenario key that a log can supply, unless the user sets it.
+pub const SERVER_COUNT: &str = "servers.0.count";
+
 /// The key with which a `[[zip]]` table names its combinations, as in `variant = ["old", "new"]`.
 /// It is not a scenario key.
 pub const VARIANT: &str = "variant";
@@ -294,6 +300,19 @@ impl Changes {
             |other: &Change| change.is_policy_or_fault() && path_covers(&change.key, &other.key);
         let position = self.0.iter().position(is_inside);
         self.0.insert(position.unwrap_or(self.0.len()), change);
+    }
+
+    /// Sets the number of servers to the `count` in the log of [`TRACE`]. The change has no argument,
+    /// because the user has typed none.
+    pub fn push_logged_servers(&mut self, count: u32) {
+        let value = Override::new(TRACE, SERVER_COUNT, count).into();
+        self.push(Change::new(TRACE, Vec::new(), SERVER_COUNT, vec![value]));
+    }
+
+    /// Returns whether the number of servers comes from a log. See [`Self::push_logged_servers`].
+    pub fn has_logged_servers(&self) -> bool {
+        self.iter()
+            .any(|change| change.option == TRACE && change.key == SERVER_COUNT)
     }
 
     /// Returns the changes in order.

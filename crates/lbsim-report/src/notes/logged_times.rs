@@ -1,0 +1,305 @@
+//! The rules for a replay that takes its service times from a log: signs that the forecast is wrong.
+//!
+//! No rule says that a forecast is right, because a replay with ample workers always reproduces its log.
+
+use lbsim_runner::results::Point;
+use lbsim_runner::results::censor::Reading;
+use lbsim_trace::{LoggedLatency, Summary};
+use sim_core::config::{Arrivals, Scenario, TraceConfig};
+use sim_core::metrics::MetricId;
+use sim_core::util::format::unique;
+use sim_core::util::time::{MILLISECOND, Nanos};
+
+use super::Notes;
+use crate::format::number::{format_rounded_duration, millis, pluralize};
+
+/// The replay of the logged fleet may differ from its log by this fraction. Near saturation, two real runs
+/// already differ by about 15%.
+const MAX_DEVIATION: f64 = 0.25;
+
+/// The largest slowdown without a warning. Real pools of workers had at most 6%, and servers whose requests
+/// share a CPU had at least 37%.
+const MAX_SLOWDOWN: f64 = 0.1;
+
+/// A run is compared with its log if it measures this share of the log's length, which leaves room for a
+/// short warm-up.
+const MIN_MEASURED_SHARE: f64 = 0.9;
+
+/// The option that states the workers of the logged servers.
+const SET_WORKERS: &str = "`--set workload.arrivals.trace.workers=N`";
+
+/// Finds reasons to distrust the forecast of `point`, if its service times come from a log.
+pub(super) fn check(notes: &mut Notes, point: &Point) {
+    let Arrivals::Trace(trace) = &point.scenario.workload.arrivals else {
+        return;
+    };
+    let Some(summary) = point.study.trace_summary.as_deref() else {
+        return;
+    };
+    let Some(latency) = summary.fleet.latency else {
+        return;
+    };
+
+    if has_logged_fleet_and_traffic(&point.scenario, trace, summary) {
+        compare_with_log(notes, point, summary, latency);
+    }
+    check_slowdown(notes, summary);
+    if summary.layout.has_logged_times {
+        check_extra_work(notes, &point.scenario, summary);
+    }
+}
+
+/// Returns whether `scenario` has the servers and the traffic of its log, and no fault.
+fn has_logged_fleet_and_traffic(
+    scenario: &Scenario,
+    trace: &TraceConfig,
+    summary: &Summary,
+) -> bool {
+    let factors = [trace.scale_rate, trace.scale_service_time];
+    let is_unscaled = factors.iter().all(|factor| factor.total_cmp(&1.0).is_eq());
+    let window = scenario.window();
+    let measured_ns = (window.end - window.start) as f64;
+
+    summary.fleet.servers == Some(scenario.configured_count())
+        && is_unscaled
+        && measured_ns >= MIN_MEASURED_SHARE * summary.length_ns as f64
+        && scenario.requests.is_empty()
+        && scenario.faults.is_empty()
+}
+
+/// Warns if the mean or the p99 of `point` is far from the `logged` one.
+fn compare_with_log(notes: &mut Notes, point: &Point, summary: &Summary, logged: LoggedLatency) {
+    let (Some(mean), Some(p99)) = (
+        point.read(MetricId::LatencyMsMean),
+        point.read(MetricId::LatencyMsP99),
+    ) else {
+        return;
+    };
+
+    let round_trip_ns = point.scenario.network.round_trip_ns();
+    let mean_deviation = measure_deviation(mean, logged.mean_ns, round_trip_ns);
+    let p99_deviation = measure_deviation(p99, logged.p99_ns, round_trip_ns);
+    let deviation = mean_deviation.abs().max(p99_deviation.abs());
+    if deviation <= MAX_DEVIATION {
+        return;
+    }
+
+    let is_too_high = mean_deviation.max(p99_deviation) > MAX_DEVIATION;
+    let message = format!(
+        "With the servers and the traffic of the log {}, the replay has a mean of {} and a p99 of {}, \
+         but the log has {} and {}. If this is your current setup, do not rely on the forecast. {}",
+        summary.file,
+        format_reading(mean),
+        format_reading(p99),
+        format_rounded_duration(logged.mean_ns as f64),
+        format_rounded_duration(logged.p99_ns as f64),
+        advise(&point.scenario, summary, is_too_high)
+    );
+    notes.warn("differs_from_log", message).severity = Some(deviation);
+}
+
+/// Returns by which fraction of `logged_ns` the `simulated` latency is higher, or lower if it is negative.
+///
+/// The logged time already includes a network. The simulated round trip therefore does not count as
+/// an excess, or else every log of very fast responses would get a warning.
+fn measure_deviation(simulated: Reading, logged_ns: Nanos, round_trip_ns: f64) -> f64 {
+    let logged_ns = logged_ns as f64;
+    let mut difference_ns = simulated.estimate.mean * MILLISECOND as f64 - logged_ns;
+    if difference_ns > 0.0 {
+        difference_ns = (difference_ns - round_trip_ns).max(0.0);
+    }
+    // Most logs round to milliseconds, so a smaller latency may even be logged as 0.
+    difference_ns / logged_ns.max(MILLISECOND as f64)
+}
+
+fn format_reading(latency_ms: Reading) -> String {
+    let bound = if latency_ms.is_censored() {
+        "over "
+    } else {
+        ""
+    };
+    format!("{bound}{}", millis(latency_ms.estimate.mean))
+}
+
+/// Says what to check if the replay of `scenario` differs from its log.
+fn advise(scenario: &Scenario, summary: &Summary, is_too_high: bool) -> String {
+    let is_simulated = |workers| {
+        let mut groups = scenario.servers.iter();
+        groups.any(|group| group.concurrency == workers)
+    };
+    match summary.fleet.workers {
+        Some(workers) if !is_simulated(workers) => format!(
+            "For the log's {} per server, use `--concurrency {workers}`.",
+            pluralize(workers.into(), "worker")
+        ),
+        _ if !is_too_high => {
+            "Check `--concurrency`, `--policy` and `--balancers`, and whether some \
+                              of your servers are slower than the others."
+                .to_owned()
+        }
+        None if summary.fleet.slowdown.is_some() => format!(
+            "Check `--concurrency`, `--policy` and `--balancers`. If the logged requests have waited for \
+             N workers per server, add {SET_WORKERS}."
+        ),
+        _ => "Check `--concurrency`, `--policy` and `--balancers`.".to_owned(),
+    }
+}
+
+/// Warns if the service times depend on the load of the logged fleet, or if lbsim cannot measure that.
+fn check_slowdown(notes: &mut Notes, summary: &Summary) {
+    let file = &summary.file;
+    let Some(slowdown) = summary.fleet.slowdown else {
+        let message = format!(
+            "Trace {file}: the timestamps lack milliseconds, so lbsim cannot measure the queueing in the \
+             logged times. If the servers were busy, the latency is far too high. Log milliseconds, as \
+             NGINX does with `$msec`, or replace the logged times with `--service-time`."
+        );
+        notes.warn("logged_times", message);
+        return;
+    };
+    if slowdown <= MAX_SLOWDOWN {
+        return;
+    }
+
+    let remedy = match summary.fleet.servers {
+        Some(_) => format!("state the logged servers' workers with {SET_WORKERS}"),
+        None => "log the server of each request".to_owned(),
+    };
+    let message = format!(
+        "Trace {file}: the service times are {:.0}% longer while the fleet is busier. If they still include \
+         queueing, the forecast is too high: {remedy}, or replay a calmer hour. If the requests share a \
+         database or a CPU, the forecast for more traffic is too low: confirm it with a load test.",
+        100.0 * slowdown
+    );
+    notes.warn("slowdown", message).severity = Some(slowdown);
+}
+
+/// Warns if the replay gives the servers work that the logged servers may not have done.
+fn check_extra_work(notes: &mut Notes, scenario: &Scenario, summary: &Summary) {
+    let file = &summary.file;
+    if summary.layout.status.is_none() {
+        let message = format!(
+            "Trace {file}: no status field was found, so timeouts and WebSockets count as work too. If \
+             the log has such a field, rename it to `status`."
+        );
+        notes.warn("logged_times", message);
+    }
+
+    let speeds = unique(scenario.servers.iter().map(|group| group.speed.to_bits()));
+    if speeds.len() > 1 {
+        let message = format!(
+            "Trace {file}: if the log already includes the slowness of some servers, their `speed` counts \
+             it twice. `--service-time` replaces the logged times."
+        );
+        notes.warn("logged_times", message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use lbsim_runner::study::load::traces;
+    use lbsim_trace::LoggedFleet;
+
+    use super::*;
+    use crate::analysis::test_points::point;
+
+    /// The fleet of the test points, with a mean latency of 100 ms and a p99 of 400 ms.
+    const CALM: LoggedFleet = LoggedFleet {
+        servers: Some(4),
+        workers: None,
+        latency: Some(LoggedLatency {
+            mean_ns: 100 * MILLISECOND,
+            p99_ns: 400 * MILLISECOND,
+        }),
+        slowdown: Some(0.0),
+    };
+
+    /// Returns the warnings about a replay of a 100 s log of `fleet`, which gives this mean and p99. The
+    /// simulated round trip takes 1 ms.
+    fn warn(fleet: LoggedFleet, changes: &str, [mean_ms, p99_ms]: [f64; 2]) -> Vec<String> {
+        let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../data/traces/access.log");
+        let summary = traces().summarize(sample.as_ref(), &TraceConfig::default());
+        let summary = Summary {
+            length_ns: 100_000 * MILLISECOND,
+            fleet,
+            ..summary.expect("a log")
+        };
+
+        let trace = "{ file = 'f', length = '100s', mean_service_time = '10ms' }";
+        let changes = format!("workload.arrivals = {{ trace = {trace} }}\n{changes}");
+        let values = [
+            (MetricId::LatencyMsMean, mean_ms),
+            (MetricId::LatencyMsP99, p99_ms),
+        ];
+        let mut point = point(&changes, &values);
+        Arc::make_mut(&mut point.study).trace_summary = Some(Arc::new(summary));
+
+        let mut notes = Notes::default();
+        check(&mut notes, &point);
+        notes.found.into_iter().map(|note| note.message).collect()
+    }
+
+    #[test]
+    fn a_replay_may_be_a_quarter_from_its_log_plus_the_round_trip() {
+        for (latency_ms, warns) in [
+            ([125.9, 500.9], false),
+            ([75.1, 300.1], false),
+            ([126.1, 400.0], true),
+            ([74.9, 400.0], true),
+            ([100.0, 501.1], true),
+            ([100.0, 299.9], true),
+        ] {
+            let warnings = warn(CALM, "", latency_ms);
+            assert_eq!(warnings.len(), usize::from(warns), "{latency_ms:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_logged_fleet_and_traffic_are_compared_with_the_log() {
+        for (changes, warns) in [
+            ("warmup = '10s'", true),
+            ("warmup = '11s'", false),
+            ("duration = '89s'", false),
+            ("servers.0.count = 5", false),
+            ("workload.arrivals.trace.scale_rate = 0.9", false),
+            ("workload.arrivals.trace.scale_service_time = 2", false),
+            ("faults = [{ crash = {} }]", false),
+        ] {
+            let warnings = warn(CALM, changes, [200.0, 800.0]);
+            assert_eq!(warnings.len(), usize::from(warns), "{changes}");
+        }
+    }
+
+    #[test]
+    fn the_warning_gives_both_latencies_and_the_likely_cause() {
+        for (workers, mean_ms, expected) in [
+            (
+                None,
+                200.0,
+                "200 ms and a p99 of 410 ms, but the log has 100 ms and 400 ms",
+            ),
+            (None, 200.0, "trace.workers=N"),
+            (None, 50.0, "slower than the others"),
+            (Some(2), 50.0, "`--concurrency 2`"),
+            (Some(8), 50.0, "slower than the others"),
+        ] {
+            let message = warn(LoggedFleet { workers, ..CALM }, "", [mean_ms, 410.0]).concat();
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_slowdown_over_a_tenth_or_an_unknown_one_causes_a_warning() {
+        for (slowdown, expected) in [
+            (Some(0.1), None),
+            (Some(0.106), Some("11% longer")),
+            (None, Some("`$msec`")),
+        ] {
+            let warnings = warn(LoggedFleet { slowdown, ..CALM }, "", [100.0, 400.0]);
+            assert_eq!(warnings.len(), usize::from(expected.is_some()));
+            assert!(warnings.concat().contains(expected.unwrap_or_default()));
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Measures the fleet that wrote a log: its servers, its workers and its latency.
+//!
+//! A logged time includes the wait for a worker. A replay queues the requests again, so it must first
+//! subtract that wait, or else it counts the queueing twice.
+
+mod queue;
+mod servers;
+mod slowdown;
+#[cfg(test)]
+mod tests;
+mod workers;
+
+use serde::{Deserialize, Serialize};
+use sim_core::UserError;
+use sim_core::config::{TraceConfig, TraceWorkers};
+use sim_core::model::trace::TRACE_KEY;
+use sim_core::util::histogram::LatencyHistogram;
+use sim_core::util::time::{MILLISECOND, Nanos};
+
+pub(crate) use self::queue::Pools;
+use self::servers::Servers;
+use crate::log::LogFormat;
+use crate::request::Request;
+
+/// What a trace shows about the fleet that wrote it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LoggedFleet {
+    /// The largest number of servers that answered requests at the same time, if the trace names them.
+    pub servers: Option<u32>,
+    /// The workers per server, as stated or found. If present, the service times exclude the wait for them.
+    pub workers: Option<u32>,
+    /// The latency of the successful requests, if the trace has logged times.
+    pub latency: Option<LoggedLatency>,
+    /// By which fraction the service times are longer while the fleet is busier, such as 0.37. It is 0
+    /// unless they are longer by more than chance explains. It is `None` if the trace has no logged times,
+    /// or if its timestamps lack milliseconds.
+    pub slowdown: Option<f64>,
+}
+
+/// The latency of the successful requests of a log, including any wait in the load balancer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoggedLatency {
+    /// The mean.
+    pub mean_ns: Nanos,
+    /// The 99th percentile, which is at most 0.1% too high.
+    pub p99_ns: Nanos,
+}
+
+/// Measures a [`LoggedFleet`] from the requests of a trace, which arrive in one or more batches.
+pub(crate) struct FleetMeter {
+    /// Whether the service times are durations that were measured at a real fleet.
+    is_log: bool,
+    /// Whether the timestamps are precise enough to show which requests overlap.
+    has_milliseconds: bool,
+    workers: Option<u32>,
+    pools: Pools,
+    servers: Servers,
+    latencies: LatencyHistogram,
+    latency_sum_ns: u128,
+    service_sum_ns: u128,
+    /// The highest slowdown in any batch.
+    slowdown: f64,
+}
+
+impl FleetMeter {
+    /// Creates a meter for a trace in the format `log`. Unless `config` states the number of workers, finds
+    /// that number in `first_batch`. Fails if the trace lacks what a stated number needs.
+    pub fn new(
+        log: &LogFormat,
+        config: &TraceConfig,
+        first_batch: &[Request],
+    ) -> Result<Self, UserError> {
+        let names_servers = first_batch.iter().any(|request| request.server.is_some());
+        let has_milliseconds = log.resolution_ns <= MILLISECOND;
+        // A table of service times is a log too if it says which server has answered.
+        let is_log = log.layout().has_logged_times || (log.has_service_times && names_servers);
+
+        let missing = if !log.has_service_times {
+            Some("the service times of the trace")
+        } else if !names_servers {
+            Some("the server of each request, which NGINX logs as `$upstream_addr`")
+        } else if !has_milliseconds {
+            Some("timestamps with milliseconds, which NGINX logs as `$msec`")
+        } else {
+            None
+        };
+        let workers = match (config.workers, missing) {
+            (TraceWorkers::Count(_), Some(missing)) => {
+                let error = UserError::new(format!("`workers` needs {missing}"));
+                let help = format!("remove {TRACE_KEY}.workers");
+                return Err(error.in_file(&config.file).with_help(help));
+            }
+            (TraceWorkers::Count(workers), None) => Some(workers),
+            (TraceWorkers::Detected, None) => workers::find(first_batch),
+            (TraceWorkers::Detected, Some(_)) | (TraceWorkers::Off, _) => None,
+        };
+
+        Ok(Self {
+            is_log,
+            has_milliseconds,
+            workers,
+            pools: Pools::new(workers),
+            servers: Servers::default(),
+            latencies: LatencyHistogram::default(),
+            latency_sum_ns: 0,
+            service_sum_ns: 0,
+            slowdown: 0.0,
+        })
+    }
+
+    /// Adds the next `requests`, which must be in order of arrival.
+    pub fn add(&mut self, requests: &[Request]) {
+        let mut service_times_ns = Vec::with_capacity(requests.len());
+        for request in requests {
+            self.servers.add(request);
+            let service_ns = self.pools.serve(request);
+            service_times_ns.push(service_ns);
+            if request.has_service_time {
+                self.service_sum_ns += u128::from(service_ns);
+                self.latency_sum_ns += u128::from(request.latency_ns());
+            }
+        }
+
+        if self.is_log {
+            let successes = requests.iter().filter(|request| request.has_service_time);
+            self.latencies
+                .merge(&successes.map(Request::latency_ns).collect());
+        }
+        if self.is_log && self.has_milliseconds {
+            let slowdown = slowdown::measure(requests, &service_times_ns);
+            self.slowdown = self.slowdown.max(slowdown);
+        }
+    }
+
+    /// Returns the sum of the service times of the successful requests.
+    pub const fn service_sum_ns(&self) -> u128 {
+        self.service_sum_ns
+    }
+
+    /// Returns what the requests so far show.
+    pub fn read(&self) -> LoggedFleet {
+        let latency = self
+            .latencies
+            .quantile_ns(0.99)
+            .map(|p99_ns| LoggedLatency {
+                mean_ns: (self.latency_sum_ns / u128::from(self.latencies.count())) as Nanos,
+                p99_ns,
+            });
+        LoggedFleet {
+            servers: self.servers.count(),
+            workers: self.workers,
+            latency,
+            slowdown: (self.is_log && self.has_milliseconds).then_some(self.slowdown),
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Tests with the logs of small simulated fleets, whose true service times are known.
+
+use std::fmt::Write;
+
+use sim_core::config::TraceField;
+use sim_core::util::rng;
+use sim_core::util::time::SECOND;
+
+use super::*;
+use crate::order::MAX_KEPT;
+use crate::tests::{open, write_temporary_file};
+use crate::{Summary, Traces};
+
+/// So many workers that no request waits.
+const AMPLE: usize = 1_000;
+
+/// One line of a log. Its times are in milliseconds.
+#[derive(Clone, Copy)]
+struct Line {
+    at: u64,
+    took: u64,
+    /// The true service time, which the log does not show.
+    service: u64,
+    server: u64,
+    status: u16,
+}
+
+/// Returns the log of `count` requests to two servers with that many `workers`. Four workers have a load of
+/// 90%. `change` gets the number and the line of each request, before the request joins its queue.
+fn simulate(count: usize, workers: usize, change: fn(u64, &mut Line)) -> Vec<Line> {
+    let mut free_at = vec![vec![0; workers]; 2];
+    let mut at = 0;
+    let mut lines = Vec::new();
+    for number in 0..count as u64 {
+        at += 1 + rng::mix(2 * number) % 27;
+        let mut line = Line {
+            at,
+            took: 0,
+            service: 1 + rng::mix(2 * number + 1) % 200,
+            server: number % 2,
+            status: 200,
+        };
+        change(number, &mut line);
+
+        let pool = &mut free_at[(number % 2) as usize];
+        let worker = pool.iter_mut().min().expect("a worker");
+        *worker = line.at.max(*worker) + line.service;
+        line.took = *worker - line.at;
+        lines.push(line);
+    }
+    lines
+}
+
+fn format_log(lines: &[Line]) -> String {
+    let mut text = "start_ms,latency_ms,status,server\n".to_owned();
+    for line in lines {
+        let Line { at, took, .. } = line;
+        writeln!(text, "{at},{took},{},s{}", line.status, line.server).expect("memory");
+    }
+    text
+}
+
+/// Returns the summary of the log `text`, and the service times of its replay in milliseconds.
+fn replay(text: &str, config: &TraceConfig) -> Result<(Summary, Vec<u64>), UserError> {
+    let file = write_temporary_file(text.as_bytes());
+    let traces = Traces::new(open);
+    let summary = traces.summarize(file.path(), config)?;
+
+    let mut trace = traces.open(file.path(), &summary.complete(config))?;
+    let mut service_times = Vec::new();
+    while let Some(record) = trace.next()? {
+        service_times.extend(record.service_ns.map(|ns| ns / MILLISECOND));
+    }
+    Ok((summary, service_times))
+}
+
+fn replay_with(lines: &[Line], workers: TraceWorkers) -> (LoggedFleet, Vec<u64>) {
+    let config = TraceConfig {
+        workers,
+        ..TraceConfig::default()
+    };
+    let (summary, service_times) = replay(&format_log(lines), &config).expect("valid");
+    (summary.fleet, service_times)
+}
+
+fn measure(lines: &[Line]) -> LoggedFleet {
+    replay_with(lines, TraceWorkers::Detected).0
+}
+
+#[test]
+fn the_waits_in_a_pool_are_removed_exactly_whether_the_log_is_streamed_or_not() {
+    for count in [2_000, 2 * MAX_KEPT + 9] {
+        let lines = simulate(count, 4, |_, _| {});
+        let (fleet, service_times) = replay_with(&lines, TraceWorkers::Detected);
+        assert!(lines.iter().map(|line| line.service).eq(service_times));
+        assert_eq!((fleet.servers, fleet.workers), (Some(2), Some(4)));
+        assert!(fleet.slowdown < Some(0.1), "{fleet:?}");
+
+        let mut latencies_ns: Vec<Nanos> = lines.iter().map(|l| l.took * MILLISECOND).collect();
+        latencies_ns.sort_unstable();
+        let latency = fleet.latency.expect("logged times");
+        let mean_ns = latencies_ns.iter().sum::<Nanos>() / count as u64;
+        let p99_ns = latencies_ns[(count * 99).div_ceil(100) - 1];
+        assert_eq!(latency.mean_ns, mean_ns);
+        assert!(latency.p99_ns.abs_diff(p99_ns) < MILLISECOND, "{fleet:?}");
+    }
+}
+
+#[test]
+fn stated_workers_replace_the_found_ones() {
+    let lines = simulate(2_000, 4, |_, _| {});
+    let (fleet, service_times) = replay_with(&lines, TraceWorkers::Off);
+    assert!(lines.iter().map(|line| line.took).eq(service_times));
+    assert_eq!(fleet.workers, None);
+    assert!(
+        fleet.slowdown > Some(0.3),
+        "the queueing remains: {fleet:?}"
+    );
+
+    // These requests are too few to show a pool.
+    let few = &lines[..80];
+    assert_eq!(measure(few).workers, None);
+    assert!(few.iter().any(|line| line.took > line.service));
+    let (fleet, service_times) = replay_with(few, TraceWorkers::Count(4));
+    assert!(few.iter().map(|line| line.service).eq(service_times));
+    assert_eq!(fleet.workers, Some(4));
+}
+
+#[test]
+fn stated_workers_are_refused_if_they_cannot_take_effect() {
+    let complete = "start_ms,latency_ms,server\n1,5,a\n";
+    for (text, service_time, missing) in [
+        (complete, TraceField::Off, "the service times"),
+        (
+            "start_ms,latency_ms\n1,5\n",
+            TraceField::Detected,
+            "$upstream_addr",
+        ),
+        (
+            "start_s,latency_ms,server\n1,5,a\n",
+            TraceField::Detected,
+            "$msec",
+        ),
+        (
+            "start_s,latency_ms,server\n1.25,5,a\n",
+            TraceField::Detected,
+            "$msec",
+        ),
+    ] {
+        let config = TraceConfig {
+            workers: TraceWorkers::Count(4),
+            service_time,
+            ..TraceConfig::default()
+        };
+        let error = replay(text, &config).expect_err(text).to_string();
+        assert!(error.contains(missing), "{error}");
+    }
+}
+
+#[test]
+fn a_failed_request_keeps_its_own_time_only_in_a_pool() {
+    let lines = simulate(2_000, 4, |number, line| match number {
+        1_000 => (line.status, line.service) = (504, 3_000),
+        1_001 => (line.status, line.service) = (500, 1),
+        _ => {}
+    });
+    let mean_of_successes = |time: fn(&Line) -> u64| {
+        let successes = lines.iter().filter(|line| line.status == 200);
+        successes.map(time).sum::<u64>() / 1_998
+    };
+
+    let (_, in_pool) = replay_with(&lines, TraceWorkers::Detected);
+    let mean = mean_of_successes(|line| line.service);
+    assert_eq!(in_pool[1_000..1_002], [3_000, mean]);
+
+    let (_, without_pool) = replay_with(&lines, TraceWorkers::Off);
+    let mean = mean_of_successes(|line| line.took);
+    assert_eq!(without_pool[1_000..1_002], [mean, mean]);
+}
+
+#[test]
+fn a_window_has_its_own_fleet() {
+    // The first 2,000 requests are short, and arrive within 30 s.
+    let lines = simulate(4_000, 4, |number, line| {
+        line.service = if number < 2_000 { 5 } else { line.service };
+    });
+    for (window_s, workers) in [([0, 25], None), ([30, 99], Some(4))] {
+        let config = TraceConfig {
+            window_ns: Some(window_s.map(|s| s * SECOND).into()),
+            ..TraceConfig::default()
+        };
+        let (summary, _) = replay(&format_log(&lines), &config).expect("valid");
+        assert_eq!(summary.fleet.workers, workers);
+        let mean_ns = summary.fleet.latency.expect("logged times").mean_ns;
+        assert_eq!(mean_ns == 5 * MILLISECOND, workers.is_none());
+    }
+}
+
+#[test]
+fn a_slow_period_is_a_slowdown_but_no_queue_even_late_in_a_stream() {
+    let lines = simulate(2 * MAX_KEPT, AMPLE, |number, line| {
+        line.service *= if number >= 3 * MAX_KEPT as u64 / 2 {
+            2
+        } else {
+            1
+        };
+    });
+    assert_eq!(measure(&lines[..MAX_KEPT]).slowdown, Some(0.0));
+    assert_eq!(measure(&lines[MAX_KEPT..]).workers, None);
+
+    // The busy workers show the slow half in most cases, so the slowdown is a little below 100%.
+    let slowdown = measure(&lines).slowdown.expect("milliseconds");
+    assert!((0.6..1.0).contains(&slowdown), "{slowdown}");
+}
+
+#[test]
+fn a_slow_server_is_neither_a_queue_nor_a_slowdown() {
+    // The slow server gets all requests of a long period, in which more workers are therefore busy.
+    let fleet = measure(&simulate(4_000, AMPLE, |number, line| {
+        line.server = number / 2_000;
+        line.service *= 1 + line.server;
+    }));
+    assert_eq!((fleet.workers, fleet.slowdown), (None, Some(0.0)));
+}
+
+/// A proxy writes a line when its request ends, so the shorter of two simultaneous requests comes first.
+#[test]
+fn short_requests_with_equal_timestamps_are_neither_a_queue_nor_a_slowdown() {
+    let mut lines = simulate(4_000, AMPLE, |_, line| {
+        line.at /= 50;
+        line.service %= 4;
+    });
+    lines.sort_by_key(|line| line.at + line.took);
+    let fleet = measure(&lines);
+    assert_eq!((fleet.workers, fleet.slowdown), (None, Some(0.0)));
+}
+
+#[test]
+fn only_servers_that_succeed_at_the_same_time_count() {
+    let count = |requests, change| measure(&simulate(requests, AMPLE, change)).servers;
+    let replace_all = |number: u64, line: &mut Line| {
+        line.server += 2 * (number / 100);
+        line.at += 1_000 * (number / 100);
+    };
+    let add_one = |number: u64, line: &mut Line| line.server += 2 * (number / 100 * number % 2);
+    let fail_one = |_, line: &mut Line| line.status += 300 * line.server as u16;
+    let one_request_each = |number, line: &mut Line| line.server = number;
+
+    assert_eq!(count(300, replace_all), Some(2));
+    assert_eq!(count(300, add_one), Some(3));
+    assert_eq!(count(300, fail_one), Some(1));
+    assert_eq!(count(3, one_request_each), Some(3));
+}

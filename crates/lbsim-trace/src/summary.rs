@@ -1,0 +1,190 @@
+//! Measures what a trace contains, such as its length, its peaks and its mean service time.
+
+use serde::{Deserialize, Serialize};
+use sim_core::UserError;
+use sim_core::config::{TraceConfig, TraceField, TraceWorkers};
+use sim_core::util::time::Nanos;
+
+use super::fleet::{FleetMeter, LoggedFleet};
+use super::log::{Layout, LogFormat};
+use super::order::Scan;
+use super::pass::{Batch, Pass};
+use super::peaks::{Peaks, RequestsPerSecond};
+use super::reader::{LoggedTimes, SkippedLines, TraceFile};
+use super::replay::{describe_window, offset_ns};
+use super::{MAX_RATE_SAMPLE, busy_times};
+
+/// Responses may be streamed if their mean duration is more than this many times the mean time until their
+/// headers. The service times then leave out most of each request.
+const MAX_DURATION_RATIO: u128 = 2;
+
+/// How a trace is read, and the statistics of one pass through it or its window, before scaling.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Summary {
+    /// The file as written in the scenario.
+    pub file: String,
+    /// The fields and units that are used.
+    pub layout: Layout,
+    /// The number of requests.
+    pub requests: u64,
+    /// The arrival time of the last request.
+    pub length_ns: Nanos,
+    /// Times at which requests keep arriving. The best times for a fault come first.
+    pub busy_times_ns: Vec<Nanos>,
+    /// The highest request rates.
+    pub peaks: Peaks,
+    /// The mean service time of the successes, or `None` if the trace provides no service times.
+    pub mean_service_ns: Option<Nanos>,
+    /// The number of failed requests. They get that mean, or their own time in a pool if that is longer.
+    pub failures: u64,
+    /// What the requests show about the fleet that served them.
+    pub fleet: LoggedFleet,
+    /// The lines that were read and skipped, also outside the window.
+    pub skipped: SkippedLines,
+    /// Present if the detected service times end with the response headers, and the responses last much longer.
+    pub long_responses: Option<LongResponses>,
+}
+
+/// The successful responses of a whole log, which last much longer than their headers take to arrive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LongResponses {
+    /// The name by which a scenario selects the field with the whole duration.
+    pub field: String,
+    /// The mean of that field.
+    pub mean_duration_ns: Nanos,
+    /// The mean time until the headers.
+    pub mean_headers_ns: Nanos,
+}
+
+impl LongResponses {
+    /// Returns the means of `times` if their ratio exceeds [`MAX_DURATION_RATIO`].
+    fn find(field: &str, times: LoggedTimes) -> Option<Self> {
+        let mean_ns = |sum_ns| (sum_ns / u128::from(times.requests)) as Nanos;
+        (times.took_ns > MAX_DURATION_RATIO * times.at_server_ns).then(|| Self {
+            field: field.to_owned(),
+            mean_duration_ns: mean_ns(times.took_ns),
+            mean_headers_ns: mean_ns(times.at_server_ns),
+        })
+    }
+}
+
+impl Summary {
+    /// Summarizes the window of `file`. Parses the requests only if its `scan` has not kept them.
+    pub(crate) fn measure(file: &TraceFile, scan: &Scan) -> Result<Self, UserError> {
+        let config = &file.config;
+        let log = file.read()?.log;
+        let mut pass = Pass::new(file, scan.sorted.as_ref())?;
+        let (totals, meter) = measure_pass(&mut pass, &log, config)?;
+
+        let mut mean_service_ns = None;
+        let mut failures = 0;
+        if log.has_service_times {
+            let Some(mean_ns) = meter.service_sum_ns().checked_div(totals.successes.into()) else {
+                let window = describe_window(config);
+                let problem = format!("all requests{window} failed, so none has a service time");
+                let error = UserError::new(problem).in_file(&config.file);
+                return Err(error.with_help("state one with --service-time"));
+            };
+            mean_service_ns = Some(mean_ns as Nanos);
+            failures = totals.requests - totals.successes;
+        }
+
+        // The scan stops early in a long file, so the full pass may have skipped more lines.
+        let skipped = match pass.skipped() {
+            Some(skipped) if skipped.lines >= scan.skipped.lines => skipped,
+            _ => &scan.skipped,
+        };
+        let long_responses = match (&config.service_time, log.whole_duration_field()) {
+            (TraceField::Detected, Some(field)) => LongResponses::find(field, scan.times),
+            _ => None,
+        };
+
+        Ok(Self {
+            file: config.file.clone(),
+            layout: log.layout(),
+            requests: totals.requests,
+            length_ns: totals.length_ns,
+            busy_times_ns: busy_times::find(&totals.first_arrivals_ns),
+            peaks: totals.per_second.find_peaks(),
+            mean_service_ns,
+            failures,
+            fleet: meter.read(),
+            skipped: skipped.clone(),
+            long_responses,
+        })
+    }
+
+    /// Returns `config` with what the file has: its keys, its service times, its workers, its busy times and
+    /// its length.
+    ///
+    /// A stated mean and stated busy times stay, and so does a stated length that is within the file.
+    pub fn complete(&self, config: &TraceConfig) -> TraceConfig {
+        let mut config = config.clone();
+        config.length_ns = Some(self.length_ns.min(config.length_ns.unwrap_or(Nanos::MAX)));
+        config.mean_service_ns = config.mean_service_ns.or(self.mean_service_ns);
+        config
+            .busy_times_ns
+            .get_or_insert_with(|| self.busy_times_ns.clone());
+        if self.layout.service_time.is_none() {
+            config.service_time = TraceField::Off;
+        }
+        if let Some(workers) = self.fleet.workers {
+            config.workers = TraceWorkers::Count(workers);
+        }
+        if let (TraceField::Detected, Some(key)) = (&config.key, &self.layout.key) {
+            config.key = TraceField::Named(key.name.clone());
+        }
+        config
+    }
+}
+
+/// The totals of one pass through a trace.
+#[derive(Default)]
+struct PassTotals {
+    requests: u64,
+    /// The requests that have a service time.
+    successes: u64,
+    length_ns: Nanos,
+    /// The arrival times of the first [`MAX_RATE_SAMPLE`] requests.
+    first_arrivals_ns: Vec<Nanos>,
+    per_second: RequestsPerSecond,
+}
+
+impl PassTotals {
+    fn add(&mut self, batch: &Batch<'_>, config: &TraceConfig) {
+        for request in batch.requests.iter() {
+            let at_ns = offset_ns(request, batch.first_ns, config);
+            self.requests += 1;
+            self.successes += u64::from(request.has_service_time);
+            self.length_ns = at_ns;
+            self.per_second.add(at_ns);
+            if self.requests <= MAX_RATE_SAMPLE {
+                self.first_arrivals_ns.push(at_ns);
+            }
+        }
+    }
+}
+
+/// Reads the requests of `pass`. Fails if there are none.
+fn measure_pass(
+    pass: &mut Pass,
+    log: &LogFormat,
+    config: &TraceConfig,
+) -> Result<(PassTotals, FleetMeter), UserError> {
+    let mut totals = PassTotals::default();
+    let mut meter = None;
+    while let Some(batch) = pass.next_batch()? {
+        let meter = match &mut meter {
+            Some(meter) => meter,
+            None => meter.insert(FleetMeter::new(log, config, &batch.requests)?),
+        };
+        meter.add(&batch.requests);
+        totals.add(&batch, config);
+    }
+
+    let Some(meter) = meter else {
+        let problem = format!("no requests{}", describe_window(config));
+        return Err(UserError::new(problem).in_file(&config.file));
+    };
+    Ok((totals, meter))
+}
