@@ -174,15 +174,15 @@ fn check_slowdown(notes: &mut Notes, summary: &Summary) {
     notes.warn("slowdown", message).severity = Some(slowdown);
 }
 
-/// Warns if the replay gives the servers work that the logged servers may not have done.
+/// Says if the replay gives the servers work that the logged servers may not have done.
 fn check_extra_work(notes: &mut Notes, scenario: &Scenario, summary: &Summary) {
     let file = &summary.file;
     if summary.layout.status.is_none() {
         let message = format!(
-            "Trace {file}: no status field was found, so timeouts and WebSockets count as work too. If \
-             the log has such a field, rename it to `status`."
+            "No status field was found in {file}, so timeouts and WebSockets count as work too. If the \
+             log has such a field, rename it to `status`."
         );
-        notes.warn("logged_times", message);
+        notes.note("no_status", message);
     }
 
     let speeds = unique(scenario.servers.iter().map(|group| group.speed.to_bits()));
