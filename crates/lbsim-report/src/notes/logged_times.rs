@@ -17,8 +17,8 @@ use crate::format::number::{format_rounded_duration, millis, pluralize};
 /// already differ by about 15%.
 const MAX_DEVIATION: f64 = 0.25;
 
-/// The largest slowdown without a warning. Real pools of workers had at most 6%, and servers whose requests
-/// share a CPU had at least 37%.
+/// The largest slowdown without a warning. Real pools of workers that shared nothing had at most 6%, and
+/// CPU-bound servers had over 30%.
 const MAX_SLOWDOWN: f64 = 0.1;
 
 /// A run is compared with its log if it measures this share of the log's length, which leaves room for a
@@ -167,7 +167,7 @@ fn check_slowdown(notes: &mut Notes, summary: &Summary) {
     };
     let message = format!(
         "Trace {file}: the service times are {:.0}% longer while the fleet is busier. If they still include \
-         queueing, the forecast is too high: {remedy}, or replay a calmer hour. If the requests share a \
+         queueing, the forecast is too high: {remedy}, or replay a quieter hour. If the requests share a \
          database or a CPU, the forecast for more traffic is too low: confirm it with a load test.",
         100.0 * slowdown
     );
@@ -206,7 +206,7 @@ mod tests {
     use crate::analysis::test_points::point;
 
     /// The fleet of the test points, with a mean latency of 100 ms and a p99 of 400 ms.
-    const CALM: LoggedFleet = LoggedFleet {
+    const QUIET: LoggedFleet = LoggedFleet {
         servers: Some(4),
         workers: None,
         latency: Some(LoggedLatency {
@@ -251,7 +251,7 @@ mod tests {
             ([100.0, 501.1], true),
             ([100.0, 299.9], true),
         ] {
-            let warnings = warn(CALM, "", latency_ms);
+            let warnings = warn(QUIET, "", latency_ms);
             assert_eq!(warnings.len(), usize::from(warns), "{latency_ms:?}");
         }
     }
@@ -267,7 +267,7 @@ mod tests {
             ("workload.arrivals.trace.scale_service_time = 2", false),
             ("faults = [{ crash = {} }]", false),
         ] {
-            let warnings = warn(CALM, changes, [200.0, 800.0]);
+            let warnings = warn(QUIET, changes, [200.0, 800.0]);
             assert_eq!(warnings.len(), usize::from(warns), "{changes}");
         }
     }
@@ -285,7 +285,7 @@ mod tests {
             (Some(2), 50.0, "`--concurrency 2`"),
             (Some(8), 50.0, "slower than the others"),
         ] {
-            let message = warn(LoggedFleet { workers, ..CALM }, "", [mean_ms, 410.0]).concat();
+            let message = warn(LoggedFleet { workers, ..QUIET }, "", [mean_ms, 410.0]).concat();
             assert!(message.contains(expected), "{message}");
         }
     }
@@ -297,7 +297,7 @@ mod tests {
             (Some(0.106), Some("11% longer")),
             (None, Some("`$msec`")),
         ] {
-            let warnings = warn(LoggedFleet { slowdown, ..CALM }, "", [100.0, 400.0]);
+            let warnings = warn(LoggedFleet { slowdown, ..QUIET }, "", [100.0, 400.0]);
             assert_eq!(warnings.len(), usize::from(expected.is_some()));
             assert!(warnings.concat().contains(expected.unwrap_or_default()));
         }

@@ -26,7 +26,7 @@ impl Queue {
         ends_ns.map(move |end_ns| end_ns.abs_diff(sent_ns))
     }
 
-    /// Adds `request`, and forgets the requests that nobody waits for with at most `max_workers`.
+    /// Adds `request`, and forgets the requests for which no later request waits with at most `max_workers`.
     pub fn add(&mut self, request: &Request, max_workers: usize) {
         let end_ns = request.end_ns();
         let position = self.ends_ns.partition_point(|&ns| ns > end_ns);

@@ -50,16 +50,16 @@ pub fn measure(requests: &[Request], service_times_ns: &[Nanos]) -> f64 {
     let mean_busy = busy_sum / busy_counts.len() as f64;
 
     let mut busier = Sample::default();
-    let mut calmer = Sample::default();
+    let mut quieter = Sample::default();
     for ((request, service_ns), busy) in successes().zip(busy_counts) {
         let relative_time = service_ns as f64 / by_server[&request.server].mean();
         if f64::from(busy) > mean_busy {
             busier.add(relative_time);
         } else {
-            calmer.add(relative_time);
+            quieter.add(relative_time);
         }
     }
-    compare(&busier, &calmer)
+    compare(&busier, &quieter)
 }
 
 /// Returns when a worker started on `request`.
@@ -68,16 +68,16 @@ const fn start_ns(request: &Request, service_ns: Nanos) -> i64 {
     request.sent_ns().saturating_add_unsigned(wait_ns)
 }
 
-/// Returns by which fraction the mean of `busier` exceeds that of `calmer`, or 0 if that can be chance.
-fn compare(busier: &Sample, calmer: &Sample) -> f64 {
-    if busier.count < 2.0 || calmer.count < 2.0 {
+/// Returns by which fraction the mean of `busier` exceeds that of `quieter`, or 0 if that can be chance.
+fn compare(busier: &Sample, quieter: &Sample) -> f64 {
+    if busier.count < 2.0 || quieter.count < 2.0 {
         return 0.0;
     }
 
-    let difference = busier.mean() - calmer.mean();
-    let standard_error = (busier.variance_of_mean() + calmer.variance_of_mean()).sqrt();
+    let difference = busier.mean() - quieter.mean();
+    let standard_error = (busier.variance_of_mean() + quieter.variance_of_mean()).sqrt();
     if difference > MIN_STANDARD_ERRORS * standard_error {
-        difference / calmer.mean()
+        difference / quieter.mean()
     } else {
         0.0
     }
@@ -117,13 +117,13 @@ mod tests {
     fn a_slowdown_within_chance_is_zero() {
         // The standard error of the difference is 1.
         let slowdown = |difference: f64| {
-            let mut calmer = Sample::default();
+            let mut quieter = Sample::default();
             let mut busier = Sample::default();
             for offset in [-1.0, 1.0] {
-                calmer.add(10.0);
+                quieter.add(10.0);
                 busier.add(10.0 + difference + offset);
             }
-            compare(&busier, &calmer)
+            compare(&busier, &quieter)
         };
         assert!(slowdown(1.99).abs() < 1e-9);
         assert!((slowdown(2.01) - 0.201).abs() < 1e-9);
