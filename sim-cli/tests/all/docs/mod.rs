@@ -1,5 +1,6 @@
 //! Tests that the README, the guides, the reference and the examples agree with the program.
 
+mod busy_fleets;
 mod extensions;
 mod my_policy;
 mod readme;
