@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use sim_core::UserError;
 use sim_core::config::{TraceConfig, TraceField, TraceWorkers};
+use sim_core::util::format::pluralize;
 use sim_core::util::time::Nanos;
 
 use super::fleet::{FleetMeter, LoggedFleet};
@@ -74,7 +75,7 @@ impl Summary {
         let config = &file.config;
         let log = file.read()?.log;
         let mut pass = Pass::new(file, scan.sorted.as_ref())?;
-        let (totals, meter) = measure_pass(&mut pass, &log, config)?;
+        let (totals, meter) = measure_pass(&mut pass, &log, config, &scan.skipped)?;
 
         let mut mean_service_ns = None;
         let mut failures = 0;
@@ -165,11 +166,12 @@ impl PassTotals {
     }
 }
 
-/// Reads the requests of `pass`. Fails if there are none.
+/// Reads the requests of `pass`. Fails if there are none, and then says whether lines were `skipped`.
 fn measure_pass(
     pass: &mut Pass,
     log: &LogFormat,
     config: &TraceConfig,
+    skipped: &SkippedLines,
 ) -> Result<(PassTotals, FleetMeter), UserError> {
     let mut totals = PassTotals::default();
     let mut meter = None;
@@ -184,7 +186,14 @@ fn measure_pass(
 
     let Some(meter) = meter else {
         let problem = format!("no requests{}", describe_window(config));
-        return Err(UserError::new(problem).in_file(&config.file));
+        let error = UserError::new(problem).in_file(&config.file);
+        if skipped.other_lines == 0 || config.window_ns.is_some() {
+            return Err(error);
+        }
+        let lines = pluralize(skipped.other_lines, "line");
+        return Err(error
+            .with_note(format!("lbsim found no request to a server in {lines}"))
+            .with_help("if these requests did reach a server, log the server of each request"));
     };
     Ok((totals, meter))
 }

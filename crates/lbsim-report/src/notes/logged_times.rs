@@ -21,6 +21,10 @@ const MAX_DEVIATION: f64 = 0.25;
 /// CPU-bound servers had over 30%.
 const MAX_SLOWDOWN: f64 = 0.1;
 
+/// The largest share of the requests that may contradict the stated workers without a warning. In a real
+/// fleet with two queues per server, 14% contradicted the true number. Half of the true number gave over 35%.
+const MAX_EARLY_SHARE: f64 = 0.2;
+
 /// A run is compared with its log if it measures this share of the log's length, which leaves room for a
 /// short warm-up.
 const MIN_MEASURED_SHARE: f64 = 0.9;
@@ -43,6 +47,7 @@ pub(super) fn check(notes: &mut Notes, point: &Point) {
     if has_logged_fleet_and_traffic(&point.scenario, trace, summary) {
         compare_with_log(notes, point, summary, latency);
     }
+    check_stated_workers(notes, summary);
     check_slowdown(notes, summary);
     if summary.layout.has_logged_times {
         check_extra_work(notes, &point.scenario, summary);
@@ -129,7 +134,8 @@ fn advise(scenario: &Scenario, summary: &Summary, is_too_high: bool) -> String {
     };
     match summary.fleet.workers {
         Some(workers) if !is_simulated(workers) => format!(
-            "For the log's {} per server, use `--concurrency {workers}`.",
+            "lbsim has subtracted the queueing for {} per server. To simulate such servers, use \
+             `--concurrency {workers}`.",
             pluralize(workers.into(), "worker")
         ),
         _ if !is_too_high => {
@@ -145,14 +151,31 @@ fn advise(scenario: &Scenario, summary: &Summary, is_too_high: bool) -> String {
     }
 }
 
+/// Warns if the log contradicts the number of workers that the user has stated.
+fn check_stated_workers(notes: &mut Notes, summary: &Summary) {
+    let fleet = summary.fleet;
+    if let Some(workers) = fleet.workers
+        && fleet.early_share > MAX_EARLY_SHARE
+    {
+        let message = format!(
+            "Trace {}: with `workers={workers}`, {:.0}% of the requests would end before they start, so \
+             lbsim subtracts too much, and the forecast is too low. State the number of requests that a \
+             server works on at once, in all its processes.",
+            summary.file,
+            100.0 * fleet.early_share
+        );
+        notes.warn("too_few_workers", message);
+    }
+}
+
 /// Warns if the service times depend on the load of the logged fleet, or if lbsim cannot measure that.
 fn check_slowdown(notes: &mut Notes, summary: &Summary) {
     let file = &summary.file;
     let Some(slowdown) = summary.fleet.slowdown else {
         let message = format!(
             "Trace {file}: the timestamps lack milliseconds, so lbsim cannot measure the queueing in the \
-             logged times. If the servers were busy, the latency is far too high. Log milliseconds, as \
-             NGINX does with `$msec`, or replace the logged times with `--service-time`."
+             logged times. If the servers were busy, the latency is far too high. Log milliseconds and the server of \
+             each request (in NGINX, `$msec` and `$upstream_addr`), or replace the logged times with `--service-time`."
         );
         notes.warn("logged_times", message);
         return;
@@ -191,7 +214,7 @@ fn check_extra_work(notes: &mut Notes, scenario: &Scenario, summary: &Summary) {
             "Trace {file}: if the log already includes the slowness of some servers, their `speed` counts \
              it twice. `--service-time` replaces the logged times."
         );
-        notes.warn("logged_times", message);
+        notes.warn("logged_speeds", message);
     }
 }
 
@@ -209,6 +232,7 @@ mod tests {
     const QUIET: LoggedFleet = LoggedFleet {
         servers: Some(4),
         workers: None,
+        early_share: 0.0,
         latency: Some(LoggedLatency {
             mean_ns: 100 * MILLISECOND,
             p99_ns: 400 * MILLISECOND,
@@ -287,6 +311,18 @@ mod tests {
         ] {
             let message = warn(LoggedFleet { workers, ..QUIET }, "", [mean_ms, 410.0]).concat();
             assert!(message.contains(expected), "{message}");
+        }
+    }
+
+    #[test]
+    fn over_a_fifth_of_the_requests_must_contradict_the_workers_for_a_warning() {
+        for (early_share, expected) in [(0.2, 0), (0.21, 1)] {
+            let fleet = LoggedFleet {
+                workers: Some(2),
+                early_share,
+                ..CALM
+            };
+            assert_eq!(warn(fleet, "", [100.0, 400.0]).len(), expected);
         }
     }
 

@@ -29,6 +29,9 @@ pub struct LoggedFleet {
     pub servers: Option<u32>,
     /// The workers per server, as stated or found. If present, the service times exclude the wait for them.
     pub workers: Option<u32>,
+    /// The share of the successful requests that would end before they start if they waited for one of
+    /// `workers`. A large share means that the stated number is too low.
+    pub early_share: f64,
     /// The latency of the successful requests, if the trace has logged times.
     pub latency: Option<LoggedLatency>,
     /// By which fraction the service times are longer while the fleet is busier, such as 0.37. It is 0
@@ -149,6 +152,7 @@ impl FleetMeter {
         LoggedFleet {
             servers: self.servers.count(),
             workers: self.workers,
+            early_share: self.pools.early_requests as f64 / self.latencies.count().max(1) as f64,
             latency,
             slowdown: (self.is_log && self.has_milliseconds).then_some(self.slowdown),
         }

@@ -5,9 +5,18 @@
 
 use std::collections::BTreeMap;
 
-use sim_core::util::time::Nanos;
+use sim_core::util::time::{MILLISECOND, Nanos};
 
 use crate::request::{Request, ServerId};
+
+/// A request can seem to end this long before it starts, because most logs have whole milliseconds.
+/// No request can contradict a shorter wait, so the mean wait must be longer than this.
+pub const ROUNDING_NS: Nanos = 2 * MILLISECOND;
+
+/// Returns whether `request` would end before it starts if it waited for `wait_ns`.
+pub const fn ends_before_start(request: &Request, wait_ns: Nanos) -> bool {
+    wait_ns > request.logged_ns.saturating_add(ROUNDING_NS)
+}
 
 /// The requests at one server, while a log is read in order of arrival.
 #[derive(Default)]
@@ -42,6 +51,8 @@ pub struct Pools {
     /// The workers per server, or `None` if no request waits.
     workers: Option<u32>,
     queues: BTreeMap<ServerId, Queue>,
+    /// The successful requests that would end before they start, and so contradict `workers`.
+    pub early_requests: u64,
 }
 
 impl Pools {
@@ -50,6 +61,7 @@ impl Pools {
         Self {
             workers,
             queues: BTreeMap::new(),
+            early_requests: 0,
         }
     }
 
@@ -67,6 +79,9 @@ impl Pools {
             let queue = self.queues.entry(server).or_default();
             wait_ns = queue.waits_ns(request).nth(workers - 1).unwrap_or(0);
             queue.add(request, workers);
+        }
+        if request.has_service_time && ends_before_start(request, wait_ns) {
+            self.early_requests += 1;
         }
         request.logged_ns.saturating_sub(wait_ns).max(1)
     }

@@ -7,6 +7,10 @@ use std::collections::BTreeMap;
 
 use crate::request::{Request, ServerId};
 
+/// A name counts as a server only if it has at least this share of the mean number of requests per name.
+/// Otherwise, one stray line of another backend would add a whole server to the fleet.
+const MIN_SHARE_OF_MEAN: f64 = 0.1;
+
 /// The time in which each server of a log was in use.
 #[derive(Default)]
 pub struct Servers(BTreeMap<ServerId, Lifetime>);
@@ -36,9 +40,16 @@ impl Servers {
 
     /// Returns the largest number of servers that were in use at the same time, or `None` without servers.
     pub fn count(&self) -> Option<u32> {
+        let requests: u64 = self.0.values().map(|lifetime| lifetime.requests).sum();
+        let min_requests = MIN_SHARE_OF_MEAN * requests as f64 / self.0.len() as f64;
+
         let mut starts_ns = Vec::new();
         let mut ends_ns = Vec::new();
         for lifetime in self.0.values() {
+            if (lifetime.requests as f64) < min_requests {
+                continue;
+            }
+
             // A server exists for about one gap between its requests before the first and after the last.
             // A single request says nothing about that time.
             let span_ns = lifetime.last_ns.abs_diff(lifetime.first_ns);

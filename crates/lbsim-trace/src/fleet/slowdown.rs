@@ -9,9 +9,13 @@ use sim_core::util::time::Nanos;
 
 use crate::request::{Request, ServerId};
 
-/// A slowdown counts only above this many standard errors. Otherwise, a short log or a few very long
-/// requests would often show a slowdown by chance.
+/// A slowdown counts only above this many standard errors. Otherwise, a short log would
+/// often show a slowdown by chance.
 const MIN_STANDARD_ERRORS: f64 = 2.0;
+
+/// A service time counts as at most this multiple of the p99. Otherwise, a single export or long poll would
+/// outweigh thousands of requests, and hide their slowdown.
+const MAX_MULTIPLE_OF_P99: u64 = 2;
 
 /// Returns by which fraction the successful `requests` take longer if they start while more workers of the
 /// fleet are busy than on average. Returns 0 unless they take longer by more than chance explains.
@@ -24,12 +28,17 @@ pub fn measure(requests: &[Request], service_times_ns: &[Nanos]) -> f64 {
         pairs.filter(|(request, _)| request.has_service_time)
     };
 
+    let Some(p99_ns) = find_p99_ns(successes().map(|(_, service_ns)| service_ns).collect()) else {
+        return 0.0;
+    };
+    let cap = |service_ns: Nanos| service_ns.min(p99_ns.saturating_mul(MAX_MULTIPLE_OF_P99)) as f64;
+
     let mut by_server: BTreeMap<Option<ServerId>, Sample> = BTreeMap::new();
     let mut starts_ns = Vec::new();
     let mut ends_ns = Vec::new();
     for (request, service_ns) in successes() {
         let server = by_server.entry(request.server).or_default();
-        server.add(service_ns as f64);
+        server.add(cap(service_ns));
         let at_ns = start_ns(request, service_ns);
         starts_ns.push(at_ns);
         ends_ns.push(at_ns.saturating_add_unsigned(service_ns));
@@ -52,7 +61,7 @@ pub fn measure(requests: &[Request], service_times_ns: &[Nanos]) -> f64 {
     let mut busier = Sample::default();
     let mut quieter = Sample::default();
     for ((request, service_ns), busy) in successes().zip(busy_counts) {
-        let relative_time = service_ns as f64 / by_server[&request.server].mean();
+        let relative_time = cap(service_ns) / by_server[&request.server].mean();
         if f64::from(busy) > mean_busy {
             busier.add(relative_time);
         } else {
@@ -60,6 +69,12 @@ pub fn measure(requests: &[Request], service_times_ns: &[Nanos]) -> f64 {
         }
     }
     compare(&busier, &quieter)
+}
+
+/// Returns the 99th percentile of `times_ns`, or `None` if there are no times.
+fn find_p99_ns(mut times_ns: Vec<Nanos>) -> Option<Nanos> {
+    let index = times_ns.len().checked_sub(1 + times_ns.len() / 100)?;
+    Some(*times_ns.select_nth_unstable(index).1)
 }
 
 /// Returns when a worker started on `request`.

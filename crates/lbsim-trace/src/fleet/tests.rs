@@ -214,6 +214,50 @@ fn a_slow_period_is_a_slowdown_but_no_queue_even_late_in_a_stream() {
 }
 
 #[test]
+fn a_few_very_long_requests_do_not_hide_a_slowdown() {
+    let mut lines = simulate(4_000, AMPLE, |number, line| {
+        line.service *= 1 + number / 2_000
+    });
+    let expected = measure(&lines).slowdown.expect("milliseconds");
+    assert!(expected > 0.6, "{expected}");
+
+    for number in [500, 501, 1_500] {
+        lines[number].took = 60_000;
+    }
+    let slowdown = measure(&lines).slowdown.expect("milliseconds");
+    assert!(
+        (slowdown / expected - 1.0).abs() < 0.25,
+        "{slowdown} {expected}"
+    );
+}
+
+#[test]
+fn requests_end_before_they_start_only_with_too_few_stated_workers() {
+    // Three requests arrive together at each server, and take 300, 200 and 100 ms.
+    let lines = simulate(600, AMPLE, |number, line| {
+        line.at = 1 + number / 6 * 1_001;
+        line.at += number % 6 / 2;
+        line.service = 300 - number % 6 / 2 * 100;
+    });
+    for (workers, expected_thirds) in [(1, 2.0), (2, 1.0), (3, 0.0)] {
+        let (fleet, _) = replay_with(&lines, TraceWorkers::Count(workers));
+        let thirds = 3.0 * fleet.early_share;
+        assert!((thirds - expected_thirds).abs() < 1e-9, "{fleet:?}");
+    }
+}
+
+#[test]
+fn a_name_needs_a_tenth_of_the_mean_requests_to_count_as_a_server() {
+    for (strays, expected) in [(9, 2), (11, 3)] {
+        let mut lines = simulate(300, AMPLE, |_, _| {});
+        for line in &mut lines[100..100 + strays] {
+            line.server = 2;
+        }
+        assert_eq!(measure(&lines).servers, Some(expected), "{strays}");
+    }
+}
+
+#[test]
 fn a_slow_server_is_neither_a_queue_nor_a_slowdown() {
     // The slow server gets all requests of a long period, in which more workers are therefore busy.
     let fleet = measure(&simulate(4_000, AMPLE, |number, line| {

@@ -7,17 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use sim_core::util::time::{MILLISECOND, Nanos};
-
-use super::queue::Queue;
+use super::queue::{Queue, ROUNDING_NS, ends_before_start};
 use crate::request::{Request, ServerId};
 
 /// The largest number of workers that is tried. It bounds the work per request.
 const MAX_WORKERS: usize = 256;
-
-/// A request can seem to end this long before it starts, because most logs have whole milliseconds.
-/// No request can contradict a shorter wait, so the mean wait must be longer than this.
-const ROUNDING_NS: Nanos = 2 * MILLISECOND;
 
 /// The largest share of the waiting requests that may end before they start. In a pool, none does, but
 /// if the requests share a CPU, several percent do.
@@ -117,9 +111,9 @@ impl Server {
             self.candidates.resize(waits_ns.len(), Candidate::default());
         }
         for (candidate, wait_ns) in self.candidates.iter_mut().zip(waits_ns) {
-            let wait_ns = wait_ns as f64;
             candidate.waiting += 1.0;
-            candidate.early += f64::from(wait_ns > logged_ns + ROUNDING_NS as f64);
+            candidate.early += f64::from(ends_before_start(request, wait_ns));
+            let wait_ns = wait_ns as f64;
             candidate.wait_ns += wait_ns;
             candidate.explained += wait_ns * (2.0 * logged_ns - wait_ns);
         }
