@@ -23,7 +23,7 @@ fn abandons_connections(fault: &Fault) -> bool {
 
 /// Lists the limits that `scenario` lacks, each with a value that no run reaches.
 ///
-/// `servers.N.limit` is missing because it replaces the reported capacity, and `sticky.life` and
+/// `servers.N.limit` is missing because it replaces the reported capacity and adds a queue, and `sticky.life` and
 /// `sticky.idle` because they draw the ages of the initial sessions.
 fn list_limits(scenario: &Scenario) -> Vec<&'static str> {
     let health = &scenario.health;

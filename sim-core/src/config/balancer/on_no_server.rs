@@ -1,6 +1,6 @@
 //! The defaults of `on_no_server` that follow from the policy.
 //!
-//! A policy with a capacity gate selects no server while all servers look full, which happens often in a
+//! With a capacity gate or a `limit`, no server is selected while all servers look full, which happens often in a
 //! small healthy fleet. If the load balancer rejected those requests, the errors would hide the effect of
 //! any fault. The requests therefore wait at the load balancer, as they do in HAProxy.
 
@@ -18,10 +18,12 @@ const WAIT_SERVICE_TIMES: f64 = 5.0;
 const TIMEOUT_DIVISOR: Nanos = 4;
 
 impl Scenario {
-    /// Derives the keys of `on_no_server` that the file `root` does not state, if the policy has a
-    /// capacity gate and is not a real proxy.
+    /// Derives the keys of `on_no_server` that the file `root` does not state, if the policy is not a real
+    /// proxy, and has a capacity gate or skips the servers at their `limit`.
     pub(crate) fn derive_on_no_server(&mut self, root: &Value) {
-        if self.policy.capacity_gate() != Some(Gate::On) || self.policy.system().is_some() {
+        let skips_full_servers =
+            self.policy.capacity_gate() == Some(Gate::On) || self.skips_at_limit();
+        if !skips_full_servers || self.policy.system().is_some() {
             return;
         }
         if !root.has("on_no_server") {
@@ -86,5 +88,8 @@ mod tests {
             let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect(keys);
             assert_eq!(scenario.health.on_no_server, expected, "{text}");
         }
+
+        let limited = crate::tests::base_scenario_with("policy = 'random'\nservers.0.limit = 2");
+        assert_eq!(limited.health.on_no_server, queue(100, 1_000, true));
     }
 }

@@ -3,5 +3,6 @@
 pub(super) mod cache;
 pub(super) mod capacity;
 pub(super) mod server_behavior;
+mod server_limit;
 pub(super) mod topology;
 pub(super) mod zones;

@@ -2,7 +2,8 @@
 //!
 //! Servers that are available but full are preferred, then all other known servers that are not
 //! draining or leaving. Within a group, the server that a retry avoids comes last. Otherwise the
-//! lowest estimated load relative to capacity wins, and ties are broken at random.
+//! lowest estimated load relative to capacity wins, and ties are broken at random. A server at its `limit`
+//! is never selected.
 
 use crate::policy::algorithms::two_choices::MinTracker;
 use crate::policy::prelude::*;
@@ -13,8 +14,8 @@ use crate::policy::view::blocklist::BlockReasons;
 /// none of the sample can be used.
 const SAMPLE_SIZE: usize = 64;
 
-/// Returns the fallback server, or `None` if every server is unknown, draining, leaving or
-/// [tried](BlockReasons::TRIED).
+/// Returns the fallback server, or `None` if every server is unknown, draining, leaving, at its
+/// `limit` or [tried](BlockReasons::TRIED).
 pub(crate) fn choose(
     view: &View,
     candidates: &Candidates<'_>,
@@ -40,7 +41,7 @@ fn select_best(
         .with(BlockReasons::MANUAL)
         .with(BlockReasons::TRIED);
     let mut best = MinTracker::default();
-    for server in servers {
+    for server in servers.filter(|&server| !view.is_at_limit(server)) {
         let is_available = candidates.is_available(server);
         if is_available || !view.reasons(server).has(forbidden) {
             let state = candidates.state(server);

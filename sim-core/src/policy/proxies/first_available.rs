@@ -1,6 +1,6 @@
 //! HAProxy's `balance first`: selects the eligible server with the lowest ID.
 //!
-//! With a capacity gate, the servers fill one after the other. Unlike [`super::pick_first`], the
+//! With a `limit` or a capacity gate, the servers fill one after the other. Unlike [`super::pick_first`], the
 //! policy returns to an earlier server as soon as that is eligible again.
 //!
 //! Cost: O(servers before the selected one). Source: HAProxy `src/lb_fas.c`.

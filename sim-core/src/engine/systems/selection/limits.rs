@@ -1,8 +1,12 @@
 //! The limits that hold a request back although it has a server: circuit breakers, pauses and the queues of
 //! single servers.
 //!
-//! With `on_no_server.queue.per_server`, every request whose server is full waits for that server,
-//! even if the request has just arrived. A free slot goes to the oldest request that can use it.
+//! No attempt goes to a server at its `limit`. A selection skips such a server, so a request meets one only if
+//! a session, a connection or a retry binds the request to it, or with `on_no_server.queue.per_server`. The
+//! request then waits for that server if the node has a queue and the server is up. Otherwise, it fails.
+//!
+//! With `per_server`, a request also waits for a server without a `limit` that is at its capacity.
+//! A free slot goes to the oldest request that can use it.
 //! Source: `assign_server_and_queue` in HAProxy's `src/backend.c`, and `src/queue.c`.
 //!
 //! Without `on_no_server.queue`, requests wait only while all `max_connections` are in use or the
@@ -17,28 +21,30 @@ use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
 impl NodeStep<'_> {
-    /// Returns whether the node's limits let an attempt proceed. First attempts, retries and hedges
-    /// all ask here, or in [`Self::may_send_to`] if they have a server.
-    ///
-    /// Before a request gets its first `server`, the node must be running and one of the
+    /// Returns whether a request may get its first server: the node must be running, and one of the
     /// `max_connections` must be free. From then on, the request holds that connection, and its
-    /// attempts need only room at their servers.
+    /// attempts need only [room at their servers](Self::may_send_to).
     #[inline]
-    pub(super) fn may_send(&self, at_ns: Nanos, server: Option<ServerId>) -> bool {
-        if let Some(server) = server {
-            return self.may_send_to(at_ns, server);
-        }
-
+    pub(super) fn may_start(&self, at_ns: Nanos) -> bool {
         let health = &self.params.health;
         let connections = self.in_flight.open_requests() - self.in_flight.waiting.shared_len();
         !health.connections_exhausted(connections) && self.resumes_ns(at_ns).is_none()
     }
 
-    /// Returns whether an attempt may go to `server` now, instead of waiting in that server's queue.
+    /// Returns whether an attempt may go to `server` now. First attempts, retries and hedges all ask here.
     #[inline]
     pub(super) fn may_send_to(&self, at_ns: Nanos, server: ServerId) -> bool {
-        let health = &self.params.health;
-        !(health.has_server_queues() && self.is_full(server) && self.keeps_queue(at_ns, server))
+        !self.params.holds_at_full_servers
+            || !(self.view.is_at_limit(server) || self.must_wait_for(at_ns, server))
+    }
+
+    /// Returns whether a request for `server` belongs in the queue of that server.
+    pub(super) fn must_wait_for(&self, at_ns: Nanos, server: ServerId) -> bool {
+        let OnNoServer::Queue { is_per_server, .. } = self.params.health.on_no_server else {
+            return false;
+        };
+        let is_full = self.view.is_at_limit(server) || is_per_server && self.is_full(server);
+        is_full && self.keeps_queue(at_ns, server)
     }
 
     /// Takes in a new request. Returns `false` if a limit has rejected or queued it.
@@ -76,7 +82,7 @@ impl NodeStep<'_> {
 
         // Without a queue for servers, every waiting request is ahead in the line for a connection.
         let is_behind_others = !has_queue && health.connections_exhausted(open_requests);
-        let must_wait = is_behind_others || !self.may_send(at_ns, None);
+        let must_wait = is_behind_others || !self.may_start(at_ns);
         if health.is_over_limit(open_requests, must_wait) {
             self.reject_over_limit(at_ns, request);
             return true;
@@ -125,7 +131,7 @@ impl NodeStep<'_> {
         request: &ClientRequest,
         server: ServerId,
     ) {
-        // A request moves to a server's queue only if `keeps_queue` holds (see `may_send_to`), and back only
+        // A request moves to a server's queue only if `keeps_queue` holds (see `must_wait_for`), and back only
         // if it does not. With two different conditions, a request could move back and forth forever.
         let queue = QueueId::ForServer(server);
         if self.keeps_queue(at_ns, server) {

@@ -68,6 +68,8 @@ pub(crate) struct Peers {
     health: Vec<PeerHealth>,
     round_robin: SmoothRoundRobin,
     config: NginxConfig,
+    /// Whether a server's requests in flight can make it ineligible.
+    skips_full_servers: bool,
     /// The failures that the load balancer retries.
     retry_on: FailureKinds,
     /// Whether the fleet has only one member. It then gets requests regardless of its failures.
@@ -88,6 +90,7 @@ impl Peers {
             health: vec![PeerHealth::default(); context.weights.len()],
             round_robin: SmoothRoundRobin::new(&context.weights),
             config,
+            skips_full_servers: config.capacity_gate.is_on() || context.skips_at_limit,
             retry_on: context.retry_on.iter().copied().collect(),
             ..Self::default()
         }
@@ -249,7 +252,7 @@ impl Policy for Peers {
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        if self.config.capacity_gate.is_on() {
+        if self.skips_full_servers {
             self.tracker.mark(server);
         }
     }
@@ -265,7 +268,7 @@ impl Policy for Peers {
     /// Detects failures passively: a failure counts toward `max_fails`, lowers the server's effective
     /// weight and restarts its `fail_timeout`.
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
-        if self.config.capacity_gate.is_on() {
+        if self.skips_full_servers {
             self.tracker.mark(server);
         }
 

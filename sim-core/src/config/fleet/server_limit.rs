@@ -1,0 +1,79 @@
+//! What `servers.N.limit` requires of the policy.
+//!
+//! The limit always holds. Either the policy skips a server at its limit, or the request waits for that server.
+
+use crate::config::{PolicyConfig, Scenario};
+use crate::policy::view::Gate;
+use crate::settings::prelude::*;
+
+impl Scenario {
+    /// Returns whether any server has a `limit`.
+    #[doc(hidden)]
+    pub fn has_server_limits(&self) -> bool {
+        self.groups_by_id()
+            .any(|(ids, group)| !ids.is_empty() && group.limit.is_some())
+    }
+
+    /// Returns whether every selection skips the servers that are at their `limit`.
+    pub(crate) fn skips_at_limit(&self) -> bool {
+        self.has_server_limits() && !self.health.has_server_queues()
+    }
+
+    /// Checks that the policy can skip a server at its `limit`, unless requests wait for such a server.
+    pub(in crate::config) fn check_server_limits(&self, checker: &mut Checker) {
+        let is_valid = can_skip_full_servers(&self.policy) || !self.skips_at_limit();
+        let message = ErrorMessage::new("cannot skip a server that is at `servers.N.limit`").help(
+            "set on_no_server.queue.per_server = true, so that requests wait for that server",
+        );
+        checker.check(is_valid, "", &["servers", "on_no_server"], message);
+    }
+}
+
+/// Returns whether `policy` can give a request another server because the first choice is full.
+fn can_skip_full_servers(policy: &PolicyConfig) -> bool {
+    // `modulo_hash` would move the keys of all servers, and `pick_first` has only one connection.
+    if matches!(
+        policy.underlying(),
+        PolicyConfig::ModuloHash(_) | PolicyConfig::PickFirst(_)
+    ) {
+        return false;
+    }
+
+    let is_waiting_hash = policy.requirements().keys
+        && policy
+            .system()
+            .is_some_and(|(system, _)| system.hashes_wait_at_limit);
+    !is_waiting_hash || policy.capacity_gate() == Some(Gate::On)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_that_cannot_skip_a_full_server_needs_a_queue_per_server() {
+        let parse = |keys: &str, limit: &str| {
+            let text = format!(
+                "{keys}\nworkload = {{ arrivals.poisson.rate = '50%', keys.uniform.count = 9 }}\n\
+                 servers = [{{ concurrency = 1, limit = {limit}, service_time.constant.mean = '1ms' }}]"
+            );
+            Scenario::parse(&text, &[], &|_| Err(String::new()))
+        };
+
+        for (policy, is_refused) in [
+            ("policy = 'pick_first'", true),
+            ("policy = 'modulo_hash'", true),
+            ("policy = 'haproxy_hash'", true),
+            ("policy = 'haproxy_consistent_hash'", true),
+            ("policy.haproxy_consistent_hash.capacity_gate = true", false),
+            ("policy = 'haproxy_roundrobin'", false),
+            ("policy = 'nginx_consistent_hash'", false),
+        ] {
+            assert_eq!(parse(policy, "2").is_err(), is_refused, "{policy}");
+            assert!(parse(policy, "'off'").is_ok(), "{policy}");
+
+            let waiting = format!("{policy}\non_no_server.queue.per_server = true");
+            assert!(parse(&waiting, "2").is_ok(), "{policy}");
+        }
+    }
+}
