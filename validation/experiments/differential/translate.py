@@ -80,7 +80,6 @@ def translate_haproxy(proxy: Haproxy, clients: Clients) -> Translation:
 
     if proxy.maxconn:
         timeout_s = proxy.timeout_queue_s or proxy.timeout_connect_s
-        parameters.append("capacity_gate=true")
         keys.append(f"servers.N.limit={proxy.maxconn}")
         keys.append(f"on_no_server.queue={{timeout='{timeout_s}s',limit={NO_LIMIT},only_full=true}}")
         keys += fill("on_no_server.queue.per_server=true", proxy.balance == "hash")
@@ -111,7 +110,6 @@ def translate_nginx(proxy: Nginx) -> Translation:
         keys.append(f"retries.max={proxy.next_upstream_tries - 1}")
 
     if proxy.max_conns:
-        parameters.append("capacity_gate=true")
         keys.append(f"servers.N.limit={proxy.max_conns}")
 
     balancers = 1 if proxy.zone else proxy.worker_processes
