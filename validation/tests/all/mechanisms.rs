@@ -180,6 +180,15 @@ fn network_faults_match_real_haproxy() {
 }
 
 #[test]
+fn health_checks_under_packet_loss_match_real_proxies() {
+    check_recording(
+        "lossy_checks",
+        "network_faults/checks.toml",
+        "network_faults/checks.csv",
+    );
+}
+
+#[test]
 fn retry_storms_match_real_clients() {
     check_experiment("retries");
 }

@@ -43,8 +43,9 @@ settings! {
         /// The messages that are affected. `requests` includes responses and probes, `heartbeats` includes
         /// the updates of a registry, and `gossip` includes membership. `control` is everything but `requests`.
         "traffic" => channel: Channel = Channel::All, OneOf;
-        /// Probability that a message is affected. Below 1, TCP retransmits a lost request, response
-        /// or health check after 200 ms, 400 ms, 800 ms and so on, and the SYN of a new connection after 1 s.
+        /// Probability that a message is affected. Below 1, TCP retransmits a lost request or response
+        /// after 200 ms, 400 ms, 800 ms and so on, and the SYN of a new connection after 1 s. Both rules also
+        /// apply to health checks.
         "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
         /// Extra one-way delay. The affected messages arrive this much later, and are not lost. For a path
         /// that is both slow and lossy, use two faults.
@@ -292,7 +293,7 @@ impl Host {
 /// The class, the sender and the receiver of a message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
-    channel: Channel,
+    pub(crate) channel: Channel,
     from: Host,
     to: Host,
 }
@@ -455,6 +456,15 @@ impl Links {
         at_ns: Nanos,
         stream: &mut SimRng,
     ) -> Option<Nanos> {
+        let extra_ns = self.draw_delay_ns(route, at_ns, stream);
+        let loses_packet = |LinkFault { keys, .. }: &LinkFault| {
+            keys.delay_ns.is_none() && !keys.is_cut() && draw_bool(stream, keys.share)
+        };
+        (!self.on(route, at_ns + extra_ns).any(loses_packet)).then_some(extra_ns)
+    }
+
+    /// Draws the extra delay of one packet that would arrive at `at_ns`, and that is not lost.
+    pub(crate) fn draw_delay_ns(&self, route: Route, at_ns: Nanos, stream: &mut SimRng) -> Nanos {
         let mut extra_ns = 0;
         for LinkFault { keys, .. } in self.on(route, at_ns) {
             if let Some(delay_ns) = keys.delay_ns
@@ -463,10 +473,7 @@ impl Links {
                 extra_ns = (extra_ns + delay_ns).min(MAX_DURATION_NS);
             }
         }
-        let loses_packet = |LinkFault { keys, .. }: &LinkFault| {
-            keys.delay_ns.is_none() && !keys.is_cut() && draw_bool(stream, keys.share)
-        };
-        (!self.on(route, at_ns + extra_ns).any(loses_packet)).then_some(extra_ns)
+        extra_ns
     }
 }
 
