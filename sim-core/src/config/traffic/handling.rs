@@ -123,7 +123,7 @@ settings! {
         /// but a request that a hash or a sticky session binds to a server stays there until its last retry
         /// or until the server is marked as down. With any policy, both wait 1 s before they return to a
         /// server that has refused the connection, as HAProxy does. A shorter `timeouts.connect` or a `backoff`
-        /// replaces that wait.
+        /// replaces that wait. With `keepalive`, a request no longer waits once a server has accepted one of its attempts.
         "avoid" => avoid: Avoid = Avoid::Last,
             Assumed(&[(Counter::Retry, To("tried"))], OneOf);
         /// Delay before each retry. With `off`, retries are immediate, except for the wait in `avoid`.
