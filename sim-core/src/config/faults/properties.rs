@@ -152,6 +152,23 @@ impl Slowdown {
 
 #[doc(hidden)]
 impl Scenario {
+    /// Returns the sum of the delays that `network` faults add to heartbeats and to the messages between load
+    /// balancers. A late health check does not count, because its timeout ends the wait.
+    pub(crate) fn control_delay_ns(&self) -> Nanos {
+        let mut total_ns: Nanos = 0;
+        for fault in &self.faults {
+            let FaultKind::Network { network } = &fault.kind else {
+                continue;
+            };
+            let delays_heartbeats = self.heartbeat.is_on && network.affects(Channel::Heartbeats);
+            let delays_gossip = self.has_peer_messages() && network.affects(Channel::Gossip);
+            if delays_heartbeats || delays_gossip {
+                total_ns = total_ns.saturating_add(network.delay_ns.unwrap_or(0));
+            }
+        }
+        total_ns
+    }
+
     /// Returns whether any `network` fault satisfies `predicate`.
     pub(crate) fn has_network_fault(&self, predicate: fn(&NetworkFault) -> bool) -> bool {
         self.faults.iter().any(

@@ -75,7 +75,7 @@ impl Scenario {
     fn readmission_ns(&self, outage_ns: Nanos) -> Nanos {
         let health = &self.health;
         let mut longest_ns = if self.heartbeat.is_on {
-            self.heartbeat_lag_ns()
+            self.heartbeat_lag_ns().saturating_add(self.control_delay_ns())
         } else {
             health.discovery.delay_ns.unwrap_or(0)
         };
@@ -208,6 +208,7 @@ mod tests {
             (crash, &[slow][..], 60),
             ("add = {}", &[slow, checks, ejection], 60),
             ("add = {}", &[slow, "heartbeat = 'off'", "discovery.delay = '9s'"], 69),
+            ("add = {} }, { network = { traffic = 'heartbeats', delay = '9s' }", &[slow], 69),
             // No server returns.
             ("crash = {}", &[slow, cold, probe], 0),
             ("for = '2s', spike = {}", &[slow, cold, probe], 0),
