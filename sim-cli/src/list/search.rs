@@ -2,6 +2,7 @@
 
 use lbsim_report::format::concepts::{Concept, find_spelled_key};
 use lbsim_runner::study::KEYS;
+use sim_core::config::keys::is_other_name;
 use sim_core::config::policies_known_as;
 use sim_core::settings::suggest::{mentions, normalize, split_words};
 
@@ -132,8 +133,8 @@ enum Rank {
     Segment,
     /// The word is any other part of the name, as `slo` is in `slow_start`.
     Part,
-    /// The word is part of a service registry's name for the key.
-    RegistryName,
+    /// The word is another name for the key, or part of a service registry's name for it.
+    OtherName,
 }
 
 /// Searches `entries` for `word`, ignoring case. In a name, `-`, `_` and a space are equal.
@@ -154,8 +155,8 @@ pub fn search<T: Searchable>(entries: Vec<T>, word: &str) -> Matches<T> {
             ranked.push((Rank::Segment, entry));
         } else if name.contains(&path) {
             ranked.push((Rank::Part, entry));
-        } else if is_known_as(entry.name(), word) {
-            ranked.push((Rank::RegistryName, entry));
+        } else if is_known_as(entry.name(), word) || is_other_name(entry.name(), word) {
+            ranked.push((Rank::OtherName, entry));
         } else if find_mention(&entry, word).is_some() {
             mentioning.push(entry);
         }
@@ -206,6 +207,7 @@ mod tests {
             ("protectThreshold", "panic_threshold"),
             ("attempt-timeout", "timeouts.attempt"),
             ("nodes", "balancers"),
+            ("workers", "servers.N.concurrency"),
             ("preStop", "faults.N.restart.grace"),
         ] {
             assert_eq!(search(scenario_keys(&[]), word).named[0].path, expected);

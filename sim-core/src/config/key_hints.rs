@@ -1,10 +1,9 @@
 //! Leads from an unknown scenario key to the key that the user probably meant.
 
-use std::cmp::Reverse;
-
-use crate::settings::error::{ConfigError, ErrorKind};
+use super::key_names::{Match, find_matches, policy_parameter, split_last};
+use crate::settings::error::{ConfigError, ErrorKind, QuickFix};
 use crate::settings::prelude::*;
-use crate::settings::suggest::{did_you_mean_one_of, split_words};
+use crate::settings::suggest::did_you_mean_one_of;
 use crate::util::format::unique;
 
 /// Keys that users try in a `[[faults]]` table, each as the end of its path, with what to write instead.
@@ -37,56 +36,58 @@ const FAULT_HINTS: [(&str, &str); 8] = [
     (".network.by", "the extra delay is `delay`"),
 ];
 
-/// Keys that users try in a table that exists but lacks them, each as the end of its path, with what to
-/// write instead.
-const TABLE_HINTS: [(&str, &str); 4] = [
-    (
-        "clients.retries.per_try_timeout",
-        "the timeout of one try is `clients.timeout`",
-    ),
-    (
-        "retries.per_try_timeout",
-        "the timeout of one attempt is `timeouts.attempt`",
-    ),
-    (
-        "clients.count",
-        "the number of clients is `workload.arrivals.closed_loop.clients`",
-    ),
-    (
-        "clients.think_time",
-        "the think time of clients is `workload.arrivals.closed_loop.think`",
-    ),
-];
-
 /// Adds advice to the errors for unknown keys. `keys` is the reference of all keys.
 ///
 /// A key may be in the wrong table or have another name. In a file, a top-level key may also stand below a
 /// section header, where TOML assigns it to that section.
 pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
     let mut misplaced = Vec::new();
+    let mut misnamed = Vec::new();
     for error in errors.iter_mut() {
         if error.kind != ErrorKind::UnknownKey {
             continue;
         }
-        let name = last_segment(&error.key);
-        let is_top_level = keys
-            .iter()
-            .any(|key| key.path == name && !key.shape.is_table());
+        let (_, name) = split_last(&error.key);
+        let is_top_level = !error.origin.is_option()
+            && keys
+                .iter()
+                .any(|key| key.path == name && !key.shape.is_table());
+        let move_it = format!(
+            "`{name}` is a top-level key; if you mean that key, move it above the first [section]"
+        );
 
-        let fix = if let Some(hint) = find_fixed_hint(&error.key) {
+        let matches = find_intended_keys(error, keys);
+        let best = matches.first();
+        // In `[[servers]]`, `max_connections` is more likely the limit of a server than the top-level key.
+        let has_meaning_here = best.is_some_and(|best| best.is_exact() && best.has_other_name);
+
+        let fix = if let Some(hint) = find_fault_hint(&error.key) {
             hint.to_owned()
-        } else if is_top_level && !error.origin.is_option() {
+        } else if is_top_level && !has_meaning_here {
             misplaced.push(name.to_owned());
-            format!(
-                "`{name}` is a top-level key; if you mean that key, move it above the first [section]"
-            )
+            move_it
         } else if let Some(key) = find_key_outside_of_policies(error, keys) {
             format!(
                 "`{key}` cannot be set in the table of this policy; set it for the whole scenario"
             )
-        } else if let Some(hint) = suggest_similar_keys(error, keys) {
-            error.lists_similar_keys = true;
-            hint
+        } else if let Some(best) = best {
+            // A name without a table, such as `latency`, can be the exact name of an unrelated key.
+            let has_table = error
+                .whole_key
+                .as_ref()
+                .is_some_and(|key| key.contains('.'));
+            let is_certain = best.is_exact() && (best.has_other_name || has_table);
+            error.lists_similar_keys = !is_certain;
+            if is_certain {
+                misnamed.push(best.path.clone());
+            }
+
+            let hint = describe_matches(&matches);
+            if is_top_level {
+                format!("{hint} {move_it}")
+            } else {
+                hint
+            }
         } else {
             continue;
         };
@@ -94,19 +95,17 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
         error.quick_fixes.clear();
     }
 
-    // A misplaced key is not also reported as missing.
-    errors.retain(|error| !misplaced.contains(&error.key));
+    // A key that is misplaced or has a wrong name is not also reported as missing.
+    errors.retain(|error| {
+        let is_missing = matches!(error.quick_fixes[..], [QuickFix::AddLine(_)]);
+        !(misplaced.contains(&error.key) || is_missing && misnamed.contains(&error.key))
+    });
 }
 
-/// Returns the entry of [`FAULT_HINTS`] or [`TABLE_HINTS`] for the unknown `key`.
-fn find_fixed_hint(key: &str) -> Option<&'static str> {
-    let hints = if path_covers("faults", key) {
-        &FAULT_HINTS[..]
-    } else {
-        &TABLE_HINTS[..]
-    };
-    let (_, hint) = hints.iter().find(|(end, _)| key.ends_with(end))?;
-    Some(hint)
+/// Returns the entry of [`FAULT_HINTS`] for the unknown `key`.
+fn find_fault_hint(key: &str) -> Option<&'static str> {
+    let (_, hint) = FAULT_HINTS.iter().find(|(end, _)| key.ends_with(end))?;
+    path_covers("faults", key).then_some(hint)
 }
 
 /// Returns the key that `error` found in the table of a policy, if that key is valid outside of `[policy]`.
@@ -116,75 +115,47 @@ fn find_key_outside_of_policies(error: &ConfigError, keys: &[KeyDoc]) -> Option<
     Some(key.path)
 }
 
-/// Formats a "did you mean" hint with the keys that resemble the unknown key in `error`. Returns `None` if
-/// no key does, or if the error already has better advice.
-fn suggest_similar_keys(error: &ConfigError, keys: &[KeyDoc]) -> Option<String> {
-    let written = error.whole_key.as_deref()?;
+/// Returns the keys that the unknown key in `error` may mean, the likeliest first. Returns none if the error
+/// already has better advice.
+fn find_intended_keys(error: &ConfigError, keys: &[KeyDoc]) -> Vec<Match> {
+    let Some(written) = error.whole_key.as_deref() else {
+        return Vec::new();
+    };
     // The list of allowed keys is short and complete for a fault.
-    if path_covers("faults", written) {
-        return None;
+    let has_other_advice = error.fix.is_some() && error.quick_fixes.is_empty();
+    if has_other_advice || path_covers("faults", written) {
+        return Vec::new();
     }
+
+    let matches = find_matches(written, keys);
+    let ([QuickFix::Replace(spelling)], Some(best)) = (&error.quick_fixes[..], matches.first())
+    else {
+        return matches;
+    };
 
     // A name that is valid in another table is misplaced rather than misspelled.
-    let name = last_segment(&error.key);
-    let is_known_name = keys.iter().any(|key| last_segment(key.path) == name);
-    let has_other_advice = error.fix.is_some() && error.quick_fixes.is_empty();
-    let is_typo = !error.quick_fixes.is_empty() && !is_known_name;
-    if has_other_advice || is_typo {
-        return None;
+    let (table, name) = split_last(&error.key);
+    let is_known_name = keys.iter().any(|key| split_last(key.path).1 == name);
+    let corrected = written.replacen(&error.key, &join(table, spelling), 1);
+    let [corrected, intended] =
+        [&corrected, &best.path].map(|path| policy_parameter(path).unwrap_or(path));
+    let is_typo = corrected == intended || !best.is_exact() && !is_known_name;
+    if is_typo { Vec::new() } else { matches }
+}
+
+/// Formats a "did you mean" hint for `matches`, which must not be empty.
+fn describe_matches(matches: &[Match]) -> String {
+    if let Some(example) = matches[0].example {
+        return format!("did you mean `{} = {example}`?", matches[0].path);
     }
-
-    did_you_mean_one_of(&rank_by_shared_words(written, keys))
-}
-
-/// Returns the paths of the `keys` that share a word with the path `written`. Paths that share more words
-/// come first, then keys before tables, and then the shorter paths. A word of the last segment of `written`
-/// counts twice.
-fn rank_by_shared_words(written: &str, keys: &[KeyDoc]) -> Vec<String> {
-    let all_words = split_words(policy_parameter(written).unwrap_or(written));
-    let last_words = split_words(last_segment(written));
-
-    let mut ranked = Vec::new();
-    for key in keys {
-        // The user is already in the tables that enclose `written`.
-        if path_covers("faults", key.path) || path_covers(key.path, written) {
-            continue;
-        }
-
-        // The name of a policy says nothing about its parameters, which many policies share.
-        let (path, words) = match policy_parameter(key.path) {
-            Some(parameter) => (format!("policy.NAME.{parameter}"), split_words(parameter)),
-            None => (key.path.replace(".N.", ".0."), split_words(key.path)),
-        };
-
-        let shared =
-            words.intersection(&all_words).count() + words.intersection(&last_words).count();
-        if shared > 0 {
-            let length = split_words(&path).len();
-            let rank = (Reverse(shared), key.shape.is_table(), length);
-            ranked.push((rank, path));
-        }
-    }
-
-    ranked.sort_by_key(|(rank, _)| *rank);
-    unique(ranked.into_iter().map(|(_, path)| path))
-}
-
-/// Returns the part of `path` that follows `policy.NAME.`, if the path is inside the table of a policy.
-fn policy_parameter(path: &str) -> Option<&str> {
-    let (_, parameter) = path.strip_prefix("policy.")?.split_once('.')?;
-    Some(parameter)
-}
-
-fn last_segment(path: &str) -> &str {
-    path.rsplit_once('.').map_or(path, |(_, name)| name)
+    let paths = unique(matches.iter().map(|found| &found.path));
+    did_you_mean_one_of(&paths).expect("there is a match")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::config::Scenario;
-    use crate::config::keys::MODEL_KEYS;
 
     const FLEET: &str = "workload.arrivals.poisson.rate = '50%'
         [[servers]]
@@ -200,36 +171,6 @@ mod tests {
         let mut errors = parsed.expect_err("an unknown key");
         assert_eq!(errors.len(), 1, "{errors:?}");
         errors.swap_remove(0)
-    }
-
-    #[test]
-    fn the_last_segment_counts_twice_and_shorter_paths_win_ties() {
-        let paths = [
-            "retries.max",
-            "timeouts",
-            "a.b.timeout",
-            "a.timeout",
-            "retries.a_timeout",
-            "retries",
-        ];
-        let keys = paths.map(|path| KeyDoc::table(path, ""));
-        assert_eq!(
-            rank_by_shared_words("retries.timeout", &keys),
-            [
-                "retries.a_timeout",
-                "timeouts",
-                "a.timeout",
-                "a.b.timeout",
-                "retries.max"
-            ]
-        );
-    }
-
-    #[test]
-    fn a_parameter_of_many_policies_is_suggested_once() {
-        let ranked = rank_by_shared_words("capacity_gate", &MODEL_KEYS);
-        assert_eq!(ranked[0], "policy.NAME.capacity_gate");
-        assert!(!ranked[1..].contains(&ranked[0]));
     }
 
     #[test]
@@ -253,21 +194,70 @@ mod tests {
                 "policy.nginx.workload.idempotent",
                 "set it for the whole scenario",
             ),
-            ("retries.per_try_timeout", "is `timeouts.attempt`"),
-            (
-                "clients.count",
-                "is `workload.arrivals.closed_loop.clients`",
-            ),
-            (
-                "clients.think_time",
-                "is `workload.arrivals.closed_loop.think`",
-            ),
+            ("capacity_gate", "did you mean `policy.NAME.capacity_gate`?"),
         ] {
             let error = find_error("", Some(written));
             let fix = error.fix.unwrap_or_default();
             assert!(fix.contains(expected), "{written}: {fix}");
             assert!(error.allowed.is_some(), "{written}");
         }
+    }
+
+    #[test]
+    fn the_words_of_screens_and_proxies_lead_to_their_key() {
+        for (written, expected) in [
+            ("servers.0.workers", "servers.0.concurrency"),
+            ("servers.0.numWorkerThreads", "servers.0.concurrency"),
+            ("servers.0.queue_size", "servers.0.backlog"),
+            ("servers.0.maxconn", "servers.0.limit"),
+            ("servers.0.zone", "servers.0.count = { a = 2, b = 2 }"),
+            ("backends.count", "servers.0.count"),
+            ("load_balancers.algorithm", "policy"),
+            ("load_balancers.queue_size", "on_no_server.queue.limit"),
+            ("lb.max_connections", "max_connections"),
+            ("traffic.rps", "workload.arrivals.poisson.rate"),
+            ("timeouts.read", "timeouts.attempt"),
+            ("retries.per_try_timeout", "timeouts.attempt"),
+            ("clients.retries.per_try_timeout", "clients.timeout"),
+            ("retry.max_attempts", "retries.max"),
+            ("healthcheck.period_ms", "health_checks.interval"),
+            ("policy.haproxy.fastinter", "health_checks.fast_interval"),
+            ("clients.count", "workload.arrivals.closed_loop.clients"),
+            ("clients.think_time", "workload.arrivals.closed_loop.think"),
+        ] {
+            let fix = find_error("", Some(written)).fix.unwrap_or_default();
+            assert_eq!(fix.split('`').nth(1), Some(expected), "{written}: {fix}");
+        }
+    }
+
+    #[test]
+    fn a_key_that_shares_only_its_table_or_a_generic_word_gets_no_hint() {
+        for written in [
+            "servers.0.color",
+            "servers.0.disk_size",
+            "workload.max_payload",
+            "autoscaling.target_utilization",
+        ] {
+            assert_eq!(find_error("", Some(written)).fix, None, "{written}");
+        }
+    }
+
+    #[test]
+    fn the_meaning_in_the_table_comes_before_a_top_level_key() {
+        let fix = find_error("max_connections = 8", None)
+            .fix
+            .unwrap_or_default();
+        assert!(
+            fix.starts_with("did you mean `servers.0.limit`? `max_connections` is a top-level"),
+            "{fix}"
+        );
+    }
+
+    #[test]
+    fn a_wrong_name_for_a_required_key_is_one_error() {
+        let text = FLEET.replace("concurrency", "workers");
+        let errors = Scenario::parse(&text, &[], &|_| unreachable!()).expect_err("an unknown key");
+        assert_eq!(errors.len(), 1, "{errors:?}");
     }
 
     #[test]

@@ -8,6 +8,7 @@ use crate::settings::schema::KeyDescription;
 use crate::settings::tables::built_in;
 
 pub use super::key_hints::explain_misplaced;
+pub use super::key_names::is_other_name;
 pub use crate::settings::schema::KeyDoc;
 
 /// Top-level keys in listing order. A key that matches none stays after the key declared before it.
