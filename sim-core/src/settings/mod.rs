@@ -17,6 +17,8 @@ pub mod error;
 #[doc(hidden)]
 pub mod one_of;
 #[doc(hidden)]
+pub mod option_syntax;
+#[doc(hidden)]
 pub mod overrides;
 #[doc(hidden)]
 pub mod prelude;

@@ -3,7 +3,7 @@
 use lbsim_fleets::name_of;
 use lbsim_runner::study::Assignment;
 use lbsim_runner::sweep::league::{Candidate, LeagueEntry};
-use lbsim_runner::sweep::values::parse_value;
+use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::overrides::UNSET;
 use sim_core::util::format::shell_quote;
 

@@ -60,7 +60,7 @@ fn follows_from(error: &ConfigError, cause: &ConfigError) -> bool {
 }
 
 /// Returns whether the user wrote a plain duration where a distribution is expected, such as
-/// `service_time = "5ms"`.
+/// `think = "5ms"`.
 fn is_duration_for_distribution(error: &ConfigError) -> bool {
     let value = error.value_text.as_deref().unwrap_or_default();
     let name = error.key.rsplit('.').next().unwrap_or_default();
@@ -180,9 +180,9 @@ mod tests {
                  `arrivals.poisson.rate = \"400/s\"` in [workload]",
             ),
             (
-                "service_time.exponential.mean",
-                "service_time",
-                "name a distribution: service_time.exponential.mean = '5ms'",
+                "count = 2",
+                "pauses = { rate = '1/s', length = '5ms' }",
+                "name a distribution: length.exponential.mean = '5ms'",
             ),
         ] {
             assert_eq!(fixes(&VALID.replace(valid, mistake), &[]), [fix]);
@@ -222,7 +222,7 @@ mod tests {
                 "servers.N.service_time.exponential.mean",
                 "4ms",
             ),
-            ("slo", "slo.error_rate", "'<= 4%'"),
+            ("slo", "slo.error_rate", "0"),
         ] {
             let tried = fixes(VALID, &[(name.to_owned(), value.to_owned())]);
             assert!(tried[0].contains(&format!("`{key}`")), "{tried:?}");

@@ -1,5 +1,6 @@
 //! Parses the values that a sweep tries for a key: numbers with units, lists and ranges.
 
+use sim_core::settings::option_syntax::{parse_value, split_list};
 use sim_core::settings::units::{format_duration, parse_duration};
 use sim_core::settings::{RawRate, Value, join, parse_rate};
 use sim_core::util::time::MILLISECOND;
@@ -155,23 +156,6 @@ impl Step {
     }
 }
 
-/// Splits a command-line argument at the commas that are outside brackets and quotes.
-pub fn split_list(text: &str) -> Vec<&str> {
-    let mut depth = 0;
-    let mut quote = None;
-    let parts = text.split(|character| {
-        match (quote, character) {
-            (Some(open), _) if open == character => quote = None,
-            (None, '"' | '\'') => quote = Some(character),
-            (None, '[' | '{' | '(') => depth += 1,
-            (None, ']' | '}' | ')') => depth -= 1,
-            _ => {}
-        }
-        character == ',' && depth == 0 && quote.is_none()
-    });
-    parts.map(str::trim).collect()
-}
-
 /// Returns the values of a command-line argument, which is one range or a list.
 ///
 /// # Errors
@@ -195,15 +179,6 @@ pub fn parse_list(text: &str) -> Result<Vec<String>, String> {
         }
     }
     Ok(parts.into_iter().map(str::to_owned).collect())
-}
-
-/// Parses `text` as a TOML value. Text that is not valid TOML, such as `10ms`, becomes a string,
-/// because the shell removes the quotes that TOML requires.
-pub fn parse_value(text: &str) -> Value {
-    match text.parse::<toml::Value>() {
-        Ok(value) => (&value).into(),
-        Err(_) => text.into(),
-    }
 }
 
 /// Flattens `value` into texts of the form `dotted.key=value`. `path` is the dotted path of

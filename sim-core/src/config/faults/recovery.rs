@@ -75,7 +75,8 @@ impl Scenario {
     fn readmission_ns(&self, outage_ns: Nanos) -> Nanos {
         let health = &self.health;
         let mut longest_ns = if self.heartbeat.is_on {
-            self.heartbeat_lag_ns().saturating_add(self.control_delay_ns())
+            self.heartbeat_lag_ns()
+                .saturating_add(self.control_delay_ns())
         } else {
             health.discovery.delay_ns.unwrap_or(0)
         };

@@ -2,8 +2,8 @@
 //! applies.
 
 use lbsim_runner::study::Assignment;
-use lbsim_runner::sweep::values::parse_value;
 use sim_core::config::{BALANCER_KEYS, is_in_tables};
+use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::overrides::UNSET;
 use sim_core::settings::prelude::{KeyDoc, Shape};
 

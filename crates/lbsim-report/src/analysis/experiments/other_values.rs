@@ -6,9 +6,9 @@
 //! default has mattered, for example if some attempts found the queue full.
 
 use lbsim_runner::study::audit::Setting;
-use lbsim_runner::sweep::values::parse_value;
 use sim_core::settings::Value;
 use sim_core::settings::assumed::Alternative;
+use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::units::{format_duration, parse_duration};
 use sim_core::util::time::Nanos;
 

@@ -1,15 +1,18 @@
 //! Lets a policy without a table of its own inherit the table of a related policy.
 //!
 //! `haproxy_leastconn` inherits `[policy.haproxy]`, and the variant `two_choices(choices=3)` inherits
-//! `[policy.two_choices]`. The tables are inherited after all overrides, so it makes no difference
+//! `[policy.two_choices]`, as does a table with `of = "two_choices"`. The tables are inherited after all overrides, so it makes no difference
 //! whether `--policy`, `--set` or a sweep file has selected the policy or changed the table.
 
-use sim_core::config::{PolicyConfig, System};
+use sim_core::config::short_forms::policies::NamedPolicy;
+use sim_core::config::variants::{defines_algorithm, inherit_from_bases, list_bases};
+use sim_core::config::{ConfigError, Origin, PolicyConfig, System};
 use sim_core::settings::overrides::UNSET;
 use sim_core::settings::toml_tree::format_key;
-use sim_core::settings::{Override, TomlNode, Value, join, split_key};
+use sim_core::settings::{Entry, Override, TomlNode, Value, join, split_key};
 
-use super::{Change, SET};
+use super::{Change, SET, is_unset};
+use crate::study::leaves::find;
 use crate::study::{Document, POLICY};
 
 /// What the scenario file and the overrides of one point say about the tables in `[policy]`.
@@ -22,13 +25,13 @@ pub(super) struct PolicyTables<'a> {
     /// The names in the last value of `policy`.
     selected: Vec<&'a str>,
     /// The later overrides of the tables in `stated`, in order.
-    edits: Vec<Edit<'a>>,
+    edits: Vec<Edit>,
 }
 
 /// An override of one policy's table, or of a key in it.
-struct Edit<'a> {
+struct Edit {
     policy: String,
-    setting: &'a Override,
+    setting: Override,
     /// Whether the override is in the parentheses of `--policy`, which configure only that policy.
     is_private: bool,
 }
@@ -44,11 +47,13 @@ impl<'a> PolicyTables<'a> {
             edits: Vec::new(),
         };
 
+        let mut selection = None;
         for &(change, setting) in overrides {
             match &split_key(&setting.key).unwrap_or_default()[..] {
                 [key] if key == POLICY => {
                     let value = &setting.value;
                     tables.selected = list_names(Some(value));
+                    selection = Some((change, setting));
                     if matches!(value.value, Value::Table(_)) || value.as_str() == Some(UNSET) {
                         tables.stated = Some(value);
                         tables.replacement = Some(setting);
@@ -57,13 +62,45 @@ impl<'a> PolicyTables<'a> {
                 }
                 [key, policy, ..] if key == POLICY => tables.edits.push(Edit {
                     policy: policy.clone(),
-                    setting,
+                    setting: setting.clone(),
                     is_private: change.option != SET,
                 }),
                 _ => {}
             }
         }
+
+        if let Some((change, setting)) = selection {
+            tables.add_variant_settings(change, setting);
+        }
         tables
+    }
+
+    /// Adds the settings in each selected name such as `two_choices(choices=3)`, if `--set` or a sweep file
+    /// has selected it with `selection`. The name of a stated table is only a name.
+    fn add_variant_settings(&mut self, change: &Change, selection: &Override) {
+        let mut edits = Vec::new();
+        for name in &self.selected {
+            if change.option != SET || self.find_stated(name).is_some() {
+                continue;
+            }
+            let variant = NamedPolicy::parse_variant(name);
+            for (key, value) in variant.iter().flat_map(NamedPolicy::overrides) {
+                let setting = if change.is_in_file() {
+                    let location = selection.value.location.clone();
+                    let mut node = TomlNode { location, value };
+                    node.locate_built_in_parts();
+                    Override::located(key, node.location.clone(), node)
+                } else {
+                    Override::new(SET, key, value)
+                };
+                edits.push(Edit {
+                    policy: (*name).to_owned(),
+                    setting,
+                    is_private: true,
+                });
+            }
+        }
+        self.edits.splice(..0, edits);
     }
 
     /// Returns whether `setting` sets a key in a table that a selected policy inherits, and whose own
@@ -73,7 +110,15 @@ impl<'a> PolicyTables<'a> {
         let [key, policy, _, ..] = &segments[..] else {
             return false;
         };
-        let inherits = |name: &&str| self.list_sources(name).contains(&policy.as_str());
+        let inherits = |name: &&str| {
+            let mut sources = self.list_sources(name);
+            if let Some(stated) = self.stated {
+                let last = sources[sources.len() - 1];
+                sources.extend(list_bases(stated, last));
+                sources.extend(self.find_stated(last).and_then(|table| base_name(table)));
+            }
+            sources.contains(&policy.as_str())
+        };
         key == POLICY
             && !self.selected.contains(&policy.as_str())
             && self.selected.iter().any(inherits)
@@ -85,24 +130,67 @@ impl<'a> PolicyTables<'a> {
             return;
         };
 
-        for name in list_names(Some(&policies)) {
+        let names = list_names(Some(&policies));
+        let own_tables = self.build_tables(&names, document);
+        let mut tables = own_tables.clone();
+        inherit_from_bases(&mut tables);
+
+        for name in names {
             let current = policies.get(name).map(|node| node.value.clone());
-            if let Some(table) = self.build_table(name, document)
+            if let Some(table) = tables.get(name)
                 && table.value != current.unwrap_or_default()
             {
                 let key = join(POLICY, &format_key(name));
-                document.apply(&Override::located(key, policies.location.clone(), table));
+                document.apply(&Override::located(
+                    key,
+                    policies.location.clone(),
+                    table.clone(),
+                ));
             }
         }
+
+        // No table can say that it lacks a key of its base.
+        for Edit { setting, .. } in self.edits.iter().filter(|edit| is_unset(&edit.setting)) {
+            let path = setting.key.split_once('.').map_or("", |(_, path)| path);
+            if find(&own_tables, path).is_none() && find(&tables, path).is_some() {
+                let error = ConfigError {
+                    origin: Origin::Option(SET.to_owned()),
+                    ..ConfigError::new(
+                        &setting.key,
+                        "cannot be unset, because the variant inherits it",
+                    )
+                };
+                document.errors.push(error.fix("give the key a value"));
+            }
+        }
+    }
+
+    /// Builds the tables of the policies `names`, and of the policies that their key `of` names.
+    fn build_tables(&self, names: &[&str], document: &mut Document) -> Value {
+        let mut pending: Vec<String> = names.iter().rev().map(|&name| name.to_owned()).collect();
+        let mut entries: Vec<Entry> = Vec::new();
+        while let Some(name) = pending.pop() {
+            if entries.iter().all(|entry| entry.key != name)
+                && let Some(node) = self.build_table(&name, document)
+            {
+                pending.extend(base_name(&node).map(str::to_owned));
+                entries.push(Entry {
+                    key: name,
+                    key_location: node.location.clone(),
+                    node,
+                });
+            }
+        }
+        Value::Table(entries)
     }
 
     /// Lists the policies whose tables make up the table of `name`, starting with `name` itself. Each
     /// inherits from the next, and only the last can have a stated table.
     fn list_sources<'n>(&'n self, name: &'n str) -> Vec<&'n str> {
-        // Only `--policy` names variants. Elsewhere, the parentheses are a part of the name.
-        let is_from_option = |edit: &Edit<'_>| edit.is_private && edit.policy == name;
+        // In the name of a stated table, the parentheses are a part of the name.
+        let has_own_settings = |edit: &Edit| edit.is_private && edit.policy == name;
         let base = match name.split_once('(') {
-            Some((base, _)) if self.edits.iter().any(is_from_option) => base.trim(),
+            Some((base, _)) if self.edits.iter().any(has_own_settings) => base.trim(),
             _ => name,
         };
 
@@ -112,7 +200,9 @@ impl<'a> PolicyTables<'a> {
         {
             let configures_proxy = |other: &&str| {
                 System::for_policy(other).is_some_and(|system| system.name == proxy.name)
-                    && !self.find_stated(other).is_some_and(defines_algorithm)
+                    && !self
+                        .find_stated(other)
+                        .is_some_and(|table| defines_algorithm(table))
             };
             // A file's only table describes the proxy, whichever of its algorithms the table names.
             let only_table = match self.stated.map(|stated| stated.entries()) {
@@ -151,18 +241,18 @@ impl<'a> PolicyTables<'a> {
             .and_then(|tables| tables.get(sources[sources.len() - 1]))
             .cloned();
         for source in sources.iter().rev() {
-            let has_algorithm = table.as_ref().is_some_and(defines_algorithm);
+            let has_algorithm = table.as_deref().is_some_and(defines_algorithm);
             let inherited = table.map(|table| (source, table.value));
             root.insert(POLICY, Value::table(inherited));
 
             for edit in self.edits.iter().filter(|edit| edit.policy == *source) {
                 // `--policy` gives a variant of `mine` the key `of = "mine"`, but `mine` may itself be
                 // a user's name for another algorithm.
-                let Override { key, value, .. } = edit.setting;
+                let Override { key, value, .. } = &edit.setting;
                 let is_of = key.rsplit('.').next() == Some("of");
                 let is_implied = is_of && value.as_str() == sources.get(1).copied();
                 if !edit.is_private || *source == name && !(is_implied && has_algorithm) {
-                    document.apply_to(&mut root, edit.setting);
+                    document.apply_to(&mut root, &edit.setting);
                 }
             }
             table = root.get(POLICY)?.get(source).cloned();
@@ -171,8 +261,9 @@ impl<'a> PolicyTables<'a> {
     }
 }
 
-fn defines_algorithm(table: &TomlNode) -> bool {
-    table.has("of") || table.has("lowest")
+/// Returns the value of `of` in the table of a policy.
+fn base_name(table: &Value) -> Option<&str> {
+    table.get("of")?.as_str()
 }
 
 /// Lists the policies in a value of `policy`, which is a name, a list of names or a table.

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use sim_core::config::keys::KeyDoc;
 use sim_core::config::{ConfigError, ErrorMessage, Origin, is_valid_name};
 use sim_core::metrics::columns::{Metric, metric};
+use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::schema::KeyDescription;
 use sim_core::settings::tables::built_in;
 use sim_core::settings::{
@@ -18,7 +19,7 @@ use sim_core::settings::{
 use super::{Axis, PointRule, SweepFile, forbidden_reason};
 use crate::study::metric_hints::suggest_metrics;
 use crate::sweep::changes::{Change, Changes, sweep_error};
-use crate::sweep::values::{RANGE_SYNTAX, expand_range, parse_value};
+use crate::sweep::values::{RANGE_SYNTAX, expand_range};
 use crate::util::error::ConfigResult;
 
 /// Scenario keys that may appear at the top level of a sweep file and apply to every point.

@@ -1,12 +1,16 @@
-//! The option `--slo`: limits on the error rate, the latency and the downtime.
+//! The syntax of `--slo`, which `slo` in a file accepts too: limits on the error rate, the latency and the
+//! downtime.
 
 use std::str::FromStr;
 
-use lbsim_runner::study::metric_hints::suggest_metrics;
-use lbsim_runner::study::{Comparison, Expectation, InvalidBound, StatedSlo};
 use sim_core::metrics::MetricId;
 use sim_core::settings::prelude::OFF;
+use sim_core::settings::{Value, join};
 use sim_core::util::statistics::Direction;
+
+use super::leaves::canonical_text;
+use super::metric_hints::suggest_metrics;
+use super::{Comparison, Expectation, InvalidBound, StatedSlo};
 
 /// `--slo` rejects a limit on the error rate that is this high or higher. A user who types 99.9%
 /// probably means the success rate.
@@ -21,7 +25,7 @@ pub struct Slo(Vec<(String, String)>);
 
 impl Slo {
     /// Returns the name of each metric with its limit, such as `<= 500ms`.
-    pub(super) fn bounds(&self) -> &[(String, String)] {
+    pub fn bounds(&self) -> &[(String, String)] {
         &self.0
     }
 
@@ -59,6 +63,33 @@ impl FromStr for Slo {
             limits.push(limit);
         }
         Ok(Self(limits))
+    }
+}
+
+/// Expands `slo = "errors=1%,p99=1s"` in the file `root` to a table, and adds the comparison to a limit such as
+/// `slo.p99 = "1s"`. An invalid value stays as it is, and reading it reports the error.
+pub(super) fn expand_slo(root: &mut Value) {
+    let Some(slo) = root.at_mut("slo") else {
+        return;
+    };
+
+    if let Some(Ok(Slo(limits))) = slo.as_str().map(str::parse) {
+        slo.value = Value::table(limits);
+        slo.locate_built_in_parts();
+    } else {
+        add_comparisons("", slo);
+    }
+}
+
+/// Adds the missing comparison to each limit in `value`, which has the dotted `name` in the table `slo`. TOML reads
+/// a name such as `p99.9` as nested tables.
+fn add_comparisons(name: &str, value: &mut Value) {
+    if let Value::Table(entries) = value {
+        for entry in entries {
+            add_comparisons(&join(name, &entry.key), &mut entry.node);
+        }
+    } else if let Ok((_, bound)) = parse_limit(name, &canonical_text(value)) {
+        *value = bound.into();
     }
 }
 

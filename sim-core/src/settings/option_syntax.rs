@@ -1,7 +1,33 @@
-//! The syntax that `--policy` and `--fault` share: a name, with optional settings in parentheses.
+//! The syntax of values on a command line: lists, values without quotes, and a name with settings in
+//! parentheses, as `--policy` and `--fault` take it.
 
-use lbsim_runner::sweep::values::{parse_value, split_list};
-use sim_core::settings::{Value, split_key};
+use super::{Value, split_key};
+
+/// Splits a command-line argument at the commas that are outside brackets and quotes.
+pub fn split_list(text: &str) -> Vec<&str> {
+    let mut depth = 0;
+    let mut quote = None;
+    let parts = text.split(|character| {
+        match (quote, character) {
+            (Some(open), _) if open == character => quote = None,
+            (None, '"' | '\'') => quote = Some(character),
+            (None, '[' | '{' | '(') => depth += 1,
+            (None, ']' | '}' | ')') => depth -= 1,
+            _ => {}
+        }
+        character == ',' && depth == 0 && quote.is_none()
+    });
+    parts.map(str::trim).collect()
+}
+
+/// Parses `text` as a TOML value. Text that is not valid TOML, such as `10ms`, becomes a string,
+/// because the shell removes the quotes that TOML requires.
+pub fn parse_value(text: &str) -> Value {
+    match text.parse::<toml::Value>() {
+        Ok(value) => (&value).into(),
+        Err(_) => text.into(),
+    }
+}
 
 /// A policy or a fault on the command line, such as `two_choices(choices=3)`.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,8 +48,11 @@ pub fn split_settings(text: &str) -> (&str, Vec<&str>) {
 }
 
 impl Named {
-    /// Parses `NAME` or `NAME(KEY=VALUE,...)`, and fails on any other form. The error message ends
+    /// Parses `NAME` or `NAME(KEY=VALUE,...)`. The error message ends
     /// with `syntax`, the caller's description of the valid forms.
+    ///
+    /// # Errors
+    /// The text has another form.
     pub fn parse(text: &str, syntax: &str) -> Result<Self, String> {
         let (name, parts) = split_settings(text);
         if name.is_empty() || name.contains(['(', ')', '{', '=', '*', '/']) {

@@ -1,10 +1,9 @@
-//! The option `--policy`: names of policies, each with optional settings in parentheses.
+//! The syntax of `--policy`: names of policies, each with optional settings in parentheses.
 
-use lbsim_runner::sweep::values::split_list;
-use sim_core::settings::Value;
-use sim_core::settings::toml_tree::format_key;
-
-use super::named::Named;
+use crate::policy::settings::OF;
+use crate::settings::Value;
+use crate::settings::option_syntax::{Named, split_list};
+use crate::settings::toml_tree::format_key;
 
 /// Describes the syntax of `--policy` in error messages.
 const SYNTAX: &str = "write a name, 'two_choices(choices=3)', or a formula as \
@@ -22,41 +21,55 @@ pub struct NamedPolicy {
 }
 
 impl NamedPolicy {
+    /// Parses a policy with settings, such as `two_choices(choices=3)`, as a variant that has the whole
+    /// `text` as its name. Returns `None` for any other text.
+    pub fn parse_variant(text: &str) -> Option<Self> {
+        let Named { name, settings } = Named::parse(text, SYNTAX).ok()?;
+        (!settings.is_empty()).then(|| Self {
+            name: text.to_owned(),
+            base: name,
+            settings,
+        })
+    }
+
     /// Returns each setting of the policy as a full scenario key, such as
     /// `policy.two_choices.choices`, and a value.
-    ///
-    /// A variant also gets the key `of`, unless its settings already define its algorithm.
     pub fn overrides(&self) -> Vec<(String, Value)> {
-        let mut keys = self.settings.iter().map(|(key, _)| key);
-        let has_algorithm = keys.any(|key| key == "of" || key == "lowest");
-        let mut settings = self.settings.clone();
-        if self.name != self.base && !has_algorithm {
-            settings.push(("of".to_owned(), self.base.as_str().into()));
-        }
-
         let table = format!("policy.{}", format_key(&self.name));
-        settings
+        self.list_settings()
             .into_iter()
             .map(|(key, value)| (format!("{table}.{key}"), value))
             .collect()
     }
-}
 
-/// Joins the values of several `--policy` options. A policy that an earlier option lists is left out.
-pub fn join_lists(lists: &[String]) -> String {
-    let mut policies = Vec::new();
-    for list in lists {
-        let mut added = split_list(list);
-        added.retain(|policy| !policies.contains(policy));
-        policies.extend(added);
+    /// Returns the policy's table in a scenario file.
+    pub(super) fn to_table(&self) -> Value {
+        let mut table = Value::default();
+        for (key, value) in self.list_settings() {
+            table.merge(&Value::nested(&key, value));
+        }
+        table
     }
-    policies.join(",")
+
+    /// Returns the settings. A variant also gets the key `of`, unless they already define its algorithm.
+    fn list_settings(&self) -> Vec<(String, Value)> {
+        let mut keys = self.settings.iter().map(|(key, _)| key);
+        let has_algorithm = keys.any(|key| key == OF || key == "lowest");
+        let mut settings = self.settings.clone();
+        if self.name != self.base && !has_algorithm {
+            settings.push((OF.to_owned(), self.base.as_str().into()));
+        }
+        settings
+    }
 }
 
-/// Parses a list such as `random,two_choices(choices=3)`. Fails on a syntax error.
+/// Parses a list such as `random,two_choices(choices=3)`.
 ///
 /// The policies of a scenario need distinct names. So in `two_choices,two_choices(choices=3)`,
 /// where a name repeats, the policy with settings is named `two_choices(choices=3)`.
+///
+/// # Errors
+/// Returns a message for the user if the list has a syntax error.
 pub fn parse_policies(argument: &str) -> Result<Vec<NamedPolicy>, String> {
     let mut all = Vec::new();
     for text in split_list(argument) {
