@@ -22,6 +22,7 @@ pub mod option_syntax;
 pub mod overrides;
 #[doc(hidden)]
 pub mod prelude;
+mod prerequisite;
 #[doc(hidden)]
 pub mod reader;
 #[doc(hidden)]

@@ -8,6 +8,7 @@ pub use super::assumed::{
 };
 pub use super::error::ErrorMessage;
 pub use super::one_of::SettingsEnum;
+pub use super::prerequisite::Prerequisite;
 pub use super::reader::{Item, Section, SettingsReader, join, path_covers};
 pub use super::schema::{KeyDoc, KeyVisitor, Settings, keys_of, rows, settings, to_value};
 pub use super::shape::Shape;

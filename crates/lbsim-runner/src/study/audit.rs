@@ -1,18 +1,17 @@
 //! Finds what may surprise the user about one point of a sweep: keys that the user has set but that
 //! have no effect, and defaults that the results rely on.
 //!
-//! The checks use the resolved scenario, in which all defaults are filled in.
+//! The checks use the resolved scenario, in which all defaults are filled in. What a key needs from the
+//! other settings is declared beside the key, and [`super::prerequisites`] evaluates it.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use sim_core::config::{
-    Arrivals, BALANCER_KEYS, Design, FaultKind, PolicyConfig, RequestHandling, Scenario,
-    is_ignored_by_proxies, is_in_tables,
+    BALANCER_KEYS, Design, FaultKind, PolicyConfig, Scenario, is_ignored_by_proxies, is_in_tables,
 };
 use sim_core::model::failure::FailureKind;
-use sim_core::policy::SlowStartRule;
 use sim_core::settings::overrides::expand_index;
-use sim_core::settings::prelude::{KeyDoc, OFF, ON, SettingsEnum, Shape, format_duration};
+use sim_core::settings::prelude::{KeyDoc, OFF, ON, SettingsEnum, Shape};
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::units::parse_duration;
 use sim_core::settings::{Value, join, path_covers};
@@ -20,15 +19,8 @@ use sim_core::util::time::Nanos;
 
 use super::keys::{DESIGN, KEYS, POLICY};
 use super::leaves::{canonical_text, find, list_leaves};
-
-/// The keys that have an effect only if the servers send periodic heartbeats.
-const PERIODIC_KEYS: [&str; 5] = [
-    "heartbeat.loss",
-    "heartbeat.jitter",
-    "heartbeat.synchronized",
-    "heartbeat.fanout",
-    "gossip",
-];
+pub use super::prerequisites::SideEffect;
+use super::prerequisites::{Cause, FileWarning, Prerequisites};
 
 /// The keys and tables whose computed defaults are not worth reporting to the user. These defaults
 /// say nothing about the user's system, or only depend on the length of the run.
@@ -41,8 +33,11 @@ const INCIDENTAL_KEYS: [&str; 7] = [
     "workload.arrivals",
     POLICY,
 ];
-/// The scenario key for how long a server may send no heartbeat before it is marked as down.
-const FAILURE_TIMEOUT: &str = "heartbeat.failure_timeout";
+/// The keys that the measurement reads even if another setting turns them off.
+const MEASURING_KEYS: [(&str, SideEffect); 2] = [
+    ("heartbeat.interval", SideEffect::HerdWindow),
+    ("outlier_detection.base_time", SideEffect::RecoveryWait),
+];
 
 /// The keys whose defaults are worth reporting: each default is an assumption about the user's
 /// system, or is computed from other keys.
@@ -70,8 +65,11 @@ fn is_derived(key: &KeyDoc) -> bool {
 /// and defaults that the results rely on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SettingsAudit {
-    /// The keys that the user has set but that have no effect on the simulated scenario.
+    /// The keys that the user has set but that have no effect on the simulated scenario, as far as they
+    /// deserve a warning.
     pub ignored: Vec<IgnoredKey>,
+    /// All keys that the user has set but that another setting turns off, with or without a warning.
+    pub turned_off: Vec<String>,
     /// The keys that the user has set in a file or with an option and that have an effect, each with
     /// its value in the syntax of `--set`.
     pub explicit: Vec<(String, String)>,
@@ -96,6 +94,19 @@ pub struct IgnoredKey {
     pub key: String,
     /// The setting that makes `key` ineffective, such as `design=health_checks`.
     pub cause: String,
+    /// What the key still does, if anything.
+    pub side_effect: Option<SideEffect>,
+}
+
+impl IgnoredKey {
+    /// Creates the entry of a key that has no side effect.
+    pub fn new(key: &str, cause: String) -> Self {
+        Self {
+            key: key.to_owned(),
+            cause,
+            side_effect: None,
+        }
+    }
 }
 
 /// A `duration` or a trace `length` that the user has set, and that differs from the real end of
@@ -150,39 +161,48 @@ impl SettingsAudit {
     /// `explicit` is the scenario file with the options and the sweep file applied, before any
     /// defaults are filled in. `is_changed` says whether they affect a key. `is_generated` is true if
     /// lbsim generated the scenario file, so that only the changed keys come from the user.
+    /// `all_policies` holds the scenario of each policy in `explicit`.
     pub fn audit_keys(
         &mut self,
         explicit: &Value,
         scenario: &Scenario,
+        all_policies: &[Arc<Scenario>],
         is_changed: impl Fn(&str) -> bool,
         is_generated: bool,
     ) {
         let resolved = ResolvedPoint::new(explicit, scenario);
-        let ignored = &mut self.ignored;
+        let is_meant_for_another_system = |key: &str, value: &Value, cause: &Cause| {
+            let is_selected = [POLICY, DESIGN, &cause.key].into_iter().any(&is_changed);
+            is_selected || !path_covers(POLICY, key) && is_used(explicit, all_policies, key, value)
+        };
 
         for (key, value) in list_leaves("", explicit) {
-            let cause = resolved.reason_to_ignore(&key, value);
-            if cause.is_none() {
-                self.explicit.push((key.clone(), format_value(value)));
-            }
-
-            // Report fewer unused keys from the scenario file than from the command line or the
-            // sweep file. A scenario file may deliberately hold keys for several policies and
-            // designs, of which an option selects only one.
-            let reported_cause = if is_changed(&key) {
-                cause
-            } else if resolved.is_proxy() || is_generated {
-                None
-            } else {
-                resolved.reason_without_heartbeats(&key, value)
+            let Some(cause) = resolved.reason_to_ignore(&key, value) else {
+                self.ignored
+                    .extend(resolved.find_ignored_retry_kind(&key, value));
+                self.explicit.push((key, format_value(value)));
+                continue;
             };
-            ignored.extend(resolved.find_ignored_refinement(&key, value));
-            if let Some(cause) = reported_cause {
-                ignored.push(IgnoredKey { key, cause });
+
+            let is_reported = match cause.file_warning {
+                _ if is_changed(&key) => true,
+                _ if is_generated => false,
+                FileWarning::Always => true,
+                FileWarning::IfUnused => !is_meant_for_another_system(&key, value, &cause),
+                FileWarning::Never => false,
+            };
+            if is_reported {
+                let plain_key = resolved.without_policy_path(&key);
+                let measuring = MEASURING_KEYS.iter().find(|(path, _)| *path == plain_key);
+                self.ignored.push(IgnoredKey {
+                    side_effect: measuring.map(|&(_, effect)| effect).or(cause.side_effect),
+                    ..IgnoredKey::new(&key, cause.setting())
+                });
             }
+            self.turned_off.push(key);
         }
 
-        ignored.extend(resolved.find_ignored_faults());
+        self.ignored.extend(resolved.find_ignored_faults());
         self.settings = resolved.list_settings();
         self.duration_after_trace = find_shortened_duration(explicit, scenario);
     }
@@ -206,23 +226,12 @@ fn format_value(value: &Value) -> String {
     }
 }
 
-/// If `key` applies only to a kind of retries that is off in `scenario`, returns the key that turns
-/// those retries on.
-fn find_missing_retries(scenario: &Scenario, key: &str) -> Option<&'static str> {
-    let handling = &scenario.handling;
-    let (max_key, max) = if path_covers("retries", key) {
-        ("retries.max", handling.retries.max)
-    } else if path_covers("clients.retries", key) {
-        ("clients.retries.max", handling.clients.retries.max)
-    } else {
-        return None;
-    };
-    (max == 0 && key != max_key).then_some(max_key)
-}
-
-/// Formats a setting as `--set` takes it.
-fn setting(key: &str, value: &str) -> String {
-    format!("{key}={value}")
+/// Returns whether `key`, which `explicit` sets to `value`, has an effect on any of `scenarios`.
+fn is_used(explicit: &Value, scenarios: &[Arc<Scenario>], key: &str, value: &Value) -> bool {
+    scenarios.iter().any(|scenario| {
+        let point = ResolvedPoint::new(explicit, scenario);
+        point.reason_to_ignore(key, value).is_none()
+    })
 }
 
 /// The settings of one point of a sweep, both as the user wrote them and with all defaults filled
@@ -231,6 +240,7 @@ struct ResolvedPoint<'a> {
     /// The keys that are set in the scenario file, in the sweep file or on the command line.
     explicit: &'a Value,
     policy: &'a PolicyConfig,
+    prerequisites: Prerequisites<'a>,
     /// The resolved scenario, in which a preset or named policy is replaced by its underlying
     /// algorithm.
     scenario: Scenario,
@@ -243,16 +253,13 @@ impl<'a> ResolvedPoint<'a> {
         Self {
             explicit,
             policy: &scenario.policy,
+            prerequisites: Prerequisites { explicit, scenario },
             scenario: resolved,
         }
     }
 
     fn is_proxy(&self) -> bool {
         self.policy.system().is_some()
-    }
-
-    fn design(&self) -> Option<Design> {
-        Design::named(self.explicit.get(DESIGN)?.as_str()?)
     }
 
     /// Returns the path and the value of the setting that overrides `key` in the policy's own
@@ -271,16 +278,18 @@ impl<'a> ResolvedPoint<'a> {
 
     /// Returns the setting that makes `key` ineffective, such as `balancers.count=1` for a gossip key.
     /// Returns `None` if `key` has an effect. `value` is the value of `key`.
-    fn reason_to_ignore(&self, key: &str, value: &Value) -> Option<String> {
+    fn reason_to_ignore(&self, key: &str, value: &Value) -> Option<Cause> {
         let is_off = value.as_str() == Some(OFF);
-        if let Some((path, other)) = self.in_policy_table(key) {
-            return (other != value).then(|| setting(&path, &format_value(other)));
+        if let Some((path, other)) = self.in_policy_table(key)
+            && other != value
+        {
+            return Some(Cause::selection(&path, &format_value(other)));
         }
         if self.is_proxy() && is_ignored_by_proxies(key) {
-            return (!is_off).then(|| setting(POLICY, self.policy.name()));
+            return (!is_off).then(|| Cause::selection(POLICY, self.policy.name()));
         }
 
-        if let Some(design) = self.design() {
+        if let Some(design) = self.prerequisites.design() {
             let is_replaced = design
                 .conflicts(self.explicit)
                 .iter()
@@ -289,158 +298,43 @@ impl<'a> ResolvedPoint<'a> {
             // heartbeats anyway, and its health checks still run.
             let has_checks_instead = design == Design::HealthChecks && key == "heartbeat" && is_off;
             if is_replaced || has_checks_instead {
-                return Some(setting(DESIGN, design.word()));
+                return Some(Cause::selection(DESIGN, design.word()));
             }
         }
 
-        if is_off {
-            return self.reason_without_heartbeats(key, value);
-        }
-        self.find_disabling_setting(key)
-            .or_else(|| self.reason_without_heartbeats(key, value))
-    }
-
-    /// Returns the setting that makes `key` irrelevant, such as `balancers.count=1` for gossip.
-    /// If several settings do so, returns only the first.
-    fn find_disabling_setting(&self, key: &str) -> Option<String> {
-        let scenario = &self.scenario;
-        let RequestHandling {
-            clients, timeouts, ..
-        } = &scenario.handling;
-
-        if scenario.nodes.count == 1 && is_in_tables(key, &["gossip", "membership"]) {
-            return Some(setting("balancers.count", "1"));
-        }
-
-        let is_service_time =
-            key.starts_with("servers.") && key.split('.').nth(2) == Some("service_time");
-        if is_service_time
-            && let Arrivals::Trace(trace) = &scenario.workload.arrivals
-            && trace.has_service_times()
-        {
-            return Some(setting("workload.arrivals.trace.file", &trace.file));
-        }
-
-        if let Some(max_key) = find_missing_retries(scenario, key) {
-            return Some(setting(max_key, "0"));
-        }
-
-        if key == "keepalive" && clients.connections.is_some() {
-            return Some(setting("clients.connections", ON));
-        }
-
-        // The whole request times out before its attempt can.
-        if key == "timeouts.attempt"
-            && timeouts.abort_on_close
-            && let Some(timeout_ns) = clients.timeout_ns
-            && timeouts.attempt_ns > Some(timeout_ns)
-        {
-            return Some(setting("clients.timeout", &format_duration(timeout_ns)));
-        }
-
-        if key == FAILURE_TIMEOUT && scenario.reports.oracle && !scenario.has_status_reports() {
-            return Some(setting("view.oracle", "true"));
-        }
-
-        let is_replaced_by_heartbeats =
-            key == "discovery.crashes" || (key == "discovery.delay" && !scenario.has_registry());
-        if is_replaced_by_heartbeats && scenario.heartbeat.is_on {
-            return Some(match scenario.effective_design() {
-                Some(design) => setting(DESIGN, design.word()),
-                None => setting("heartbeat", ON),
-            });
-        }
-        None
-    }
-
-    /// Returns the setting that turns heartbeats off, if `key` has no effect without heartbeats.
-    /// Returns `None` if heartbeats are on, or if `key` does not need them.
-    fn reason_without_heartbeats(&self, key: &str, value: &Value) -> Option<String> {
-        let heartbeat = &self.scenario.heartbeat;
-        // A top-level `off`, such as `gossip=off`, is not reported, because the feature is off just
-        // as the user asked.
-        if heartbeat.is_on || value.as_str() == Some(OFF) && !key.contains('.') {
+        // A feature that the user turns off is off just as they asked. However, a key such as
+        // `heartbeat.failure_timeout=off` does not turn off whatever replaces the heartbeats.
+        if is_off && !key.starts_with("heartbeat.") {
             return None;
         }
-        let has_checks_instead = self.design() == Some(Design::HealthChecks);
-        let has_effect = match key {
-            "heartbeat.interval" => {
-                has_checks_instead && !self.explicit.has("health_checks.interval")
-            }
-            FAILURE_TIMEOUT => heartbeat.piggyback,
-            "heartbeat.latency_decay" => heartbeat.piggyback || self.policy.requirements().probes,
-            _ if path_covers("trust", key) => self.scenario.has_load_reports(),
-            _ => !PERIODIC_KEYS
-                .iter()
-                .any(|periodic| path_covers(periodic, key)),
-        };
-        (!has_effect).then(|| self.describe_missing_heartbeats())
+        self.prerequisites.find_cause(self.without_policy_path(key))
     }
 
-    /// Returns the setting that keeps the servers from sending heartbeats, such as `heartbeat=off`.
-    fn describe_missing_heartbeats(&self) -> String {
-        if self.design() == Some(Design::HealthChecks) {
-            setting(DESIGN, Design::HealthChecks.word())
-        } else if self.explicit.has("heartbeat.periodic") {
-            setting("heartbeat.periodic", "false")
-        } else {
-            setting("heartbeat", OFF)
+    /// Returns the top-level key that `key` stands for if it is a load balancer key in the policy's own
+    /// table. Returns any other key as it is.
+    fn without_policy_path<'k>(&self, key: &'k str) -> &'k str {
+        match key.strip_prefix(&(self.policy_path() + ".")) {
+            Some(plain_key) if is_in_tables(plain_key, &BALANCER_KEYS) => plain_key,
+            _ => key,
         }
     }
 
-    /// Returns `key` as ignored if it only adjusts a feature that is off or that the policy lacks.
-    /// For example, `max_pending` has no effect without `max_connections`.
-    ///
-    /// For a list of failures to retry, only the ineffective element of `value` is reported.
-    fn find_ignored_refinement(&self, key: &str, value: &Value) -> Option<IgnoredKey> {
-        let policy_prefix = self.policy_path() + ".";
-        let plain_key = key.strip_prefix(&policy_prefix).unwrap_or(key);
-        let health = &self.scenario.health;
+    /// Returns the element `timed_out` as ignored if `key` lists it among the failures to retry, but no
+    /// timeout causes that failure.
+    fn find_ignored_retry_kind(&self, key: &str, value: &Value) -> Option<IgnoredKey> {
         let handling = &self.scenario.handling;
-        let timeouts = &handling.timeouts;
-        let is_off = value.as_str() == Some(OFF);
-        let can_time_out = handling.has_timeout() || handling.clients.timeout_ns.is_some();
-        let lists_timeouts = value
-            .items()
-            .iter()
-            .any(|kind| kind.as_str() == Some(FailureKind::TimedOut.word()));
-
-        let whole_key = |cause| IgnoredKey {
-            key: key.to_owned(),
-            cause,
-        };
-        let timed_out_item = |cause| IgnoredKey {
-            key: format!("{key}=[\"timed_out\"]"),
-            cause,
+        let missing_timeout = match self.without_policy_path(key) {
+            "retries.on" if handling.timeouts.attempt_ns.is_none() => "timeouts.attempt",
+            "clients.retries.on" if !handling.can_time_out() => "clients.timeout",
+            _ => return None,
         };
 
-        match plain_key {
-            "max_pending" if health.max_connections.is_none() && !is_off => {
-                Some(whole_key(setting("max_connections", OFF)))
-            }
-            "timeouts.abort_on_close" if handling.clients.timeout_ns.is_none() => {
-                Some(whole_key(setting("clients.timeout", OFF)))
-            }
-            "retries.on" if timeouts.attempt_ns.is_none() && lists_timeouts => {
-                Some(timed_out_item(setting("timeouts.attempt", OFF)))
-            }
-            "clients.retries.on" if !can_time_out && lists_timeouts => {
-                Some(timed_out_item(setting("clients.timeout", OFF)))
-            }
-            _ if path_covers("slow_start", plain_key)
-                && health.slow_start.is_some()
-                && self.policy.slow_start() == SlowStartRule::Ignored =>
-            {
-                Some(whole_key(setting(POLICY, self.policy.name())))
-            }
-            _ => {
-                let max_key = find_missing_retries(&self.scenario, plain_key)?;
-                if is_off || self.is_explicit(max_key) {
-                    return None;
-                }
-                Some(whole_key(setting(max_key, "0")))
-            }
+        let mut kinds = value.items().iter();
+        if !kinds.any(|kind| kind.as_str() == Some(FailureKind::TimedOut.word())) {
+            return None;
         }
+        let cause = Cause::new(missing_timeout, OFF).setting();
+        Some(IgnoredKey::new(&format!("{key}=[\"timed_out\"]"), cause))
     }
 
     /// Returns the faults that have no effect because they only falsify load reports, and the
@@ -453,10 +347,8 @@ impl<'a> ResolvedPoint<'a> {
         }
         let kinds = self.scenario.faults.iter().map(|fault| &fault.kind);
         let ignored = kinds.filter(|kind| kind.falsifies_reports());
-        let report = |kind: &FaultKind| IgnoredKey {
-            key: kind.name().to_owned(),
-            cause: self.describe_missing_heartbeats(),
-        };
+        let cause = self.prerequisites.missing_heartbeats();
+        let report = |kind: &FaultKind| IgnoredKey::new(kind.name(), cause.setting());
         ignored.map(report).collect()
     }
 
@@ -473,13 +365,16 @@ impl<'a> ResolvedPoint<'a> {
     /// Returns whether `key` can affect the results of the point. `value` is the resolved value of
     /// `key`.
     fn has_effect(&self, key: &str, value: &Value) -> bool {
+        if self.prerequisites.find_cause(key).is_some() {
+            return false;
+        }
+
         let scenario = &self.scenario;
         match key {
             "balancers.failover_delay" => {
                 let mut kinds = scenario.faults.iter().map(|fault| &fault.kind);
                 kinds.any(|kind| matches!(kind, FaultKind::NodeCrash { .. }))
             }
-            "timeouts.abort_on_close" => scenario.handling.clients.timeout_ns.is_some(),
             // The load balancer of a retry matters only if a fault affects some of them.
             "clients.retries.same_balancer" => {
                 let mut kinds = scenario.faults.iter().map(|fault| &fault.kind);
@@ -586,7 +481,7 @@ mod tests {
     /// checks on it.
     #[test]
     fn all_listed_keys_are_declared() {
-        let mut undeclared = [&PERIODIC_KEYS[..], &INCIDENTAL_KEYS, &[FAILURE_TIMEOUT]].concat();
+        let mut undeclared = [&INCIDENTAL_KEYS[..], &MEASURING_KEYS.map(|(path, _)| path)].concat();
         undeclared.retain(|path| !is_declared(path));
         assert!(undeclared.is_empty(), "{undeclared:?}");
     }

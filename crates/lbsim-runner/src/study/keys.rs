@@ -26,13 +26,18 @@ pub static KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Study>);
 /// Returns the entry of [`KEYS`] for a dotted path such as `servers.0.speed`. Unlike [`is_declared`], this
 /// does not find the keys after `policy.NAME` or `faults.N.add`.
 pub fn find_key(path: &str) -> Option<&'static KeyDoc> {
+    let declared = declared_path(path);
+    KEYS.iter().find(|key| key.path == declared)
+}
+
+/// Returns a dotted path as [`KEYS`] spells it, with `N` in place of each index.
+pub fn declared_path(path: &str) -> String {
     let is_index = |part: &str| part.parse::<usize>().is_ok();
     let parts: Vec<&str> = path
         .split('.')
         .map(|part| if is_index(part) { "N" } else { part })
         .collect();
-    let declared = parts.join(".");
-    KEYS.iter().find(|key| key.path == declared)
+    parts.join(".")
 }
 
 /// Returns whether `parts`, the segments of a dotted path such as `servers.0.speed`, name a key in

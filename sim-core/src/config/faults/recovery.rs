@@ -59,7 +59,10 @@ impl Scenario {
                 .saturating_add(restart_ns.unwrap_or(0)),
         };
 
-        let slow_start = self.health.slow_start;
+        let slow_start = self
+            .health
+            .slow_start
+            .filter(|_| self.can_ramp_up_servers());
         let window_ns = slow_start.map_or(0, |slow_start| slow_start.window_ns);
         let mut ramp_ns = self.readmission_ns(outage_ns).saturating_add(window_ns);
 
@@ -147,7 +150,7 @@ impl Fault {
 impl HealthChecks {
     /// Returns whether enough checks can fail in an outage of `outage_ns` to mark a server as down.
     fn can_detect(&self, outage_ns: Nanos) -> bool {
-        let gaps = self.fall.min(self.fall_on_errors) - 1;
+        let gaps = self.fall.min(self.fall_after_error()) - 1;
         let min_outage_ns = self.wait_ns(false, -1).saturating_mul(gaps.into());
         matches!(self.next, NextCheck::Reconnect(_)) || outage_ns >= min_outage_ns
     }

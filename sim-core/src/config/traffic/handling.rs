@@ -28,18 +28,20 @@ settings! {
         /// clients, see `clients.timeout`.
         "timeouts" => timeouts: TimeoutsConfig = TimeoutsConfig::default(), Table;
         /// The retry policy: how the load balancer repeats failed attempts.
-        "retries" => retries: Retries = Retries::default(), OrOff(Table);
+        "retries" => retries: Retries = Retries::default(), Needs(&[Prerequisite::Retries], OrOff(Table));
         /// Request hedging, if enabled.
         "hedge" => hedge: Option<Hedge> = None, optional_table(Table);
         /// Whether a load balancer reuses its idle connections to servers. On such a connection, an attempt
         /// needs no `handshake`, but `timeouts.connect` does not protect it from a dead host.
-        /// Idle connections never expire.
+        /// Idle connections never expire. This is HTTP keep-alive, and not the keepalive pings of gRPC. To model
+        /// pings, set `health_checks = { next = "after_end", kind = "request", fall = 1 }` with their `interval`
+        /// and `timeout`.
         "keepalive" => keepalive: bool = true,
             Assumed(&[
                 (Counter::DownServer, To("false")),
                 (Counter::TimedOut, To("false")),
                 (Counter::AttemptTimedOut, To("false")),
-            ], ActsOnlyIf(Condition::DropsPackets, Flag));
+            ], ActsOnlyIf(Condition::DropsPackets, Needs(&[Prerequisite::PooledConnections], Flag)));
     }
 
     /// The timeout, the retries and the connections of the clients.
@@ -53,7 +55,8 @@ settings! {
                 (Counter::TimedOut, To(OFF)),
             ], or_off(POSITIVE_TIME));
         /// Retries by clients. They come on top of those by load balancers, which the top-level `retries` sets.
-        "retries" => retries: ClientRetryConfig = ClientRetryConfig::default(), OrOff(Table);
+        "retries" => retries: ClientRetryConfig = ClientRetryConfig::default(),
+            Needs(&[Prerequisite::ClientRetries], OrOff(Table));
         /// Long-lived client connections. With `off`, a server is selected for every request.
         "connections" => connections: Option<ConnectionsConfig> = None,
             Assumed(&[(Counter::Connection, To(OFF))], optional_table(Table));
@@ -65,7 +68,7 @@ settings! {
         /// `option abortonclose`. Otherwise, the request stays queued, counts as load and can be retried,
         /// although no client receives its response.
         "abort_on_close" => abort_on_close: bool = true,
-            Assumed(&[(Counter::TimedOut, To("true"))], Flag);
+            Assumed(&[(Counter::TimedOut, To("true"))], Needs(&[Prerequisite::ClientTimeout], Flag));
         /// Time after arrival at which the load balancer abandons the request and counts a failure
         /// for the server, like a route timeout. With `off`, only clients time out and servers
         /// are not penalized.
@@ -75,14 +78,14 @@ settings! {
         /// Whether servers are notified of the attempts that a load balancer abandons, and stop working on them.
         /// A timeout of the client reaches the server only with `abort_on_close`.
         "cancel" => cancel: bool = false,
-            Assumed(&[(Counter::TimedOut, To("true"))], Flag);
+            Assumed(&[(Counter::TimedOut, To("true"))], Needs(&[Prerequisite::AnyTimeout], Flag));
         /// Time after which a single attempt is abandoned. If `timeouts.connect` is set, only that
         /// applies until the attempt has a connection.
         "attempt" => attempt_ns: Option<Nanos> = None,
             Assumed(&[
                 (Counter::AttemptTimedOut, To(OFF)),
                 (Counter::TimedOut, To("500ms")),
-            ], or_off(POSITIVE_TIME));
+            ], Needs(&[Prerequisite::TimeForAttempt], or_off(POSITIVE_TIME)));
         /// Time after which an attempt counts as refused if its new connection gets no reply, for example from
         /// an unreachable host. TCP tries again every second at first. An attempt on an idle connection
         /// (`keepalive`) waits for the other timeouts instead.
@@ -113,7 +116,8 @@ settings! {
         /// The failures in `on` after which a non-idempotent request is retried too. After any but
         /// `refused` and `full`, servers may process the request twice.
         "non_idempotent" => non_idempotent: Option<FailureKinds> = None,
-            Assumed(&[(Counter::Retry, To("all"))], OrWord("all", FailureSet));
+            Assumed(&[(Counter::Retry, To("all"))],
+                Needs(&[Prerequisite::NonIdempotentRequests], OrWord("all", FailureSet)));
         /// Time after a request's first attempt from which no retry starts. Attempts in flight
         /// continue.
         "deadline" => deadline_ns: Option<Nanos> = None, or_off(POSITIVE_TIME);
@@ -153,7 +157,7 @@ settings! {
         /// Whether a retry goes to the load balancer of the failed try, as with a sidecar. Otherwise,
         /// it goes to a random one, unless it belongs to a session or a closed-loop client.
         "same_balancer" => same_balancer: bool = false,
-            Assumed(&[(Counter::ClientRetry, To("true"))], Flag);
+            Assumed(&[(Counter::ClientRetry, To("true"))], Needs(&[Prerequisite::Peers], Flag));
     }
 
     /// Long-lived client connections. The policy selects a server per connection instead of per
@@ -377,6 +381,11 @@ impl RequestHandling {
         self.shortest_timeout_ns().is_some()
     }
 
+    /// Returns whether a client or a load balancer can time out.
+    pub fn can_time_out(&self) -> bool {
+        self.has_timeout() || self.clients.timeout_ns.is_some()
+    }
+
     /// Returns the shortest of the timeouts that end an attempt without a response, if there is any.
     pub(crate) fn shortest_timeout_ns(&self) -> Option<Nanos> {
         let timeouts_ns = [self.balancer_deadline_ns(), self.timeouts.attempt_ns];
@@ -403,10 +412,10 @@ impl RequestHandling {
 
         self.has_client_retries()
             || limits_attempts
-            || timeouts.cancel
+            || timeouts.cancel && self.can_time_out()
             || self.outlasts_clients()
             || self.hedge.is_some()
-            || self.retries != immediate_retries
+            || self.retries.max > 0 && self.retries != immediate_retries
     }
 
     /// Returns whether servers can be notified of abandoned attempts.
@@ -486,9 +495,11 @@ mod tests {
             ),
             ("timeouts.connect = '1s'", true, true),
             ("timeouts.connects_in_pools = true", true, true),
-            ("timeouts.cancel = true", true, true),
+            ("timeouts.cancel = true", true, false),
+            ("timeouts.cancel = true\nclients.timeout = '1s'", true, true),
             ("retries.max = 1", true, false),
-            ("retries.avoid = 'tried'", true, true),
+            ("retries = { max = 1, avoid = 'tried' }", true, true),
+            ("retries.avoid = 'tried'", false, false),
             ("hedge.after = '1s'", true, true),
             ("keepalive = false", true, false),
         ] {

@@ -2,11 +2,13 @@
 //! the key's [`KeyDoc`].
 //!
 //! [`WithRangeText`] and [`Like`] change the text of `lbsim list keys`. [`Assumed`], [`ActsOnlyIf`] and
-//! [`MainAssumption`] tell the report which defaults may have decided a result.
+//! [`MainAssumption`] tell the report which defaults may have decided a result. [`Needs`] says when
+//! another setting turns a key off.
 
 use super::list_inner;
 use crate::settings::assumed::{ActsOn, Condition};
 use crate::settings::checker::Checker;
+use crate::settings::prerequisite::Prerequisite;
 use crate::settings::reader::{Item, SettingsReader};
 use crate::settings::schema::KeyDoc;
 use crate::settings::shape::Shape;
@@ -93,5 +95,17 @@ impl<T, K: ValueType<T>> ValueType<T> for MainAssumption<K> {
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         let Self(inner) = self;
         list_inner(inner, key, keys).is_main_assumption = true;
+    }
+}
+
+/// Wraps the value type of a key or a table that has no effect unless all prerequisites are met.
+pub(crate) struct Needs<K>(pub &'static [Prerequisite], pub K);
+
+impl<T, K: ValueType<T>> ValueType<T> for Needs<K> {
+    forward_to_inner!(1);
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let Self(needs, inner) = self;
+        list_inner(inner, key, keys).needs = needs;
     }
 }

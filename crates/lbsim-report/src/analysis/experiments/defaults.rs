@@ -12,7 +12,8 @@ use super::keys::{ExplicitKey, list_keys};
 use super::original::Original;
 use super::roles::{IDENTITY_KEYS, Role, VARIANT_KEYS, role_of};
 
-/// Lists one experiment for each explicit key that has a default, which removes that key.
+/// Lists one experiment for each explicit key that has a default and an effect, which removes that
+/// key.
 pub(super) fn unset_keys(original: &Original<'_>) -> Vec<Experiment> {
     let table = original.policy_table(original.scenario.policy.name());
     let policy_keys = list_keys(&table, &original.policy_path());
@@ -23,6 +24,7 @@ pub(super) fn unset_keys(original: &Original<'_>) -> Vec<Experiment> {
         .partition(|key| is_in_tables(&key.declared, &BALANCER_KEYS));
     let mut scenario_keys = original.explicit_keys();
     scenario_keys.extend(balancer_keys);
+    scenario_keys.retain(|key| !original.point.audit.turned_off.contains(&key.path));
 
     let mut experiments = unset_scenario_keys(original, scenario_keys);
     experiments.extend(parameters.into_iter().filter_map(unset_policy_parameter));
@@ -131,4 +133,19 @@ pub(super) fn make_default_explicit(
         }
     }
     Some(assignments)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::analysis::experiments::fixtures::{FLEET, experiments};
+
+    #[test]
+    fn no_experiment_changes_a_key_that_is_turned_off() {
+        for (policy, is_tried) in [("haproxy", true), ("grpc", false)] {
+            let text = format!("{FLEET}policy.{policy}.health_checks.rise = 7");
+            let (_, all) = experiments(&text);
+            let changes_rise = all.iter().any(|(key, _)| key == "health_checks.rise");
+            assert_eq!(changes_rise, is_tried, "{policy}");
+        }
+    }
 }

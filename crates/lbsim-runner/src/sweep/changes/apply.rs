@@ -96,10 +96,7 @@ impl Changes {
     /// Converts `conflict` to an `IgnoredKey`, which tells the user which option or key was left
     /// out of a point, and why.
     pub(crate) fn ignored_key(&self, conflict: &Conflict) -> IgnoredKey {
-        IgnoredKey {
-            key: self.0[conflict.loser].name().to_owned(),
-            cause: conflict.winner.clone(),
-        }
+        IgnoredKey::new(self.0[conflict.loser].name(), conflict.winner.clone())
     }
 }
 
@@ -217,10 +214,7 @@ impl<'a> PointChanges<'a> {
         for (change, value) in self.changes.iter().zip(&self.values) {
             let Some(value) = *value else { continue };
             for key in change.dropped_keys.iter().filter(|key| !root.has(key)) {
-                dropped.push(IgnoredKey {
-                    key: key.clone(),
-                    cause: change.describe(value),
-                });
+                dropped.push(IgnoredKey::new(key, change.describe(value)));
             }
         }
         dropped
@@ -265,10 +259,7 @@ impl<'a> PointChanges<'a> {
                     match undone.find_how_undone(&keys, root) {
                         Undone::Overwritten => {}
                         Undone::TableReplaced if change.option == SET => {
-                            replaced.push(IgnoredKey {
-                                key: earlier.name().to_owned(),
-                                cause: self.describe(index),
-                            });
+                            replaced.push(IgnoredKey::new(earlier.name(), self.describe(index)));
                         }
                         Undone::TableReplaced | Undone::Indirectly => {
                             return Err(Contradiction {

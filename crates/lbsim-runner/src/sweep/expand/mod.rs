@@ -133,6 +133,7 @@ impl<'d> Expander<'d> {
             audit.audit_keys(
                 document.root(),
                 point.scenario(),
+                &point.study.scenarios,
                 |key| changes.affects(key),
                 self.base.is_generated,
             );

@@ -1,0 +1,128 @@
+//! Tests which setting a warning names. The campaign checks by simulation that the warnings are true.
+
+use crate::study::audit::SettingsAudit;
+use crate::study::{Document, Study};
+
+const FLEET: &str = "workload.arrivals.poisson.rate = '50/s'
+    servers = [{ count = 10, concurrency = 4, service_time.constant.mean = '10ms' }]";
+
+/// Audits the first policy of a file with the lines `keys`. Options have set the keys in `changed`.
+fn audit(keys: &str, changed: &[&str]) -> SettingsAudit {
+    let document = Document::parse(&format!("{FLEET}\n{keys}"), &[]).expect(keys);
+    let study = Study::resolve(&document, &|_| Err(String::new()), &[]).expect(keys);
+    let is_changed = |key: &str| changed.contains(&key);
+
+    let mut audit = SettingsAudit::default();
+    audit.audit_keys(
+        document.root(),
+        study.first(),
+        &study.scenarios,
+        is_changed,
+        false,
+    );
+    audit
+}
+
+fn find_cause(audit: &SettingsAudit, key: &str) -> Option<String> {
+    let ignored = audit.ignored.iter().find(|ignored| ignored.key == key)?;
+    Some(ignored.cause.clone())
+}
+
+#[test]
+fn a_warning_names_the_setting_that_turns_a_key_off() {
+    let reconnect = "health_checks.next=reconnect";
+    let periodic = "health_checks.next = 'after_end'";
+    let marks_down = "outlier_detection.ends = 'checks'";
+    let counts_as_check = "outlier_detection = { ends = 'checks', action = 'fail_check' }";
+    let sweeps = "outlier_detection.ends = 'sweep'";
+    let discovery = "discovery.delay = '1s'";
+    let restart = "balancers.count = 2\nfaults = [{ for = '1s', balancer_crash = {} }]";
+
+    // The policy, the stated key, the cause, and a setting that gives the key an effect again.
+    #[rustfmt::skip]
+    let rows = [
+        ("grpc", "health_checks.interval = '9s'", reconnect, periodic),
+        ("grpc", "health_checks.interval = '9s'", reconnect, "health_checks.limit_connect = true"),
+        ("grpc", "health_checks.down_interval = '9s'", reconnect, periodic),
+        ("grpc", "health_checks.fast_interval = '9s'", reconnect, marks_down),
+        ("linkerd", "health_checks.fall = 1", reconnect, counts_as_check),
+        ("linkerd", "health_checks.rise = 1", reconnect, periodic),
+        ("traefik", "health_checks.together = true", "health_checks.next=rounds", periodic),
+        ("caddy", "health_checks.fast_interval = '1s'", "health_checks.fall=1", "health_checks.rise = 2"),
+        ("haproxy", "health_checks.fall_on_errors = 1", "health_checks.kind=connection", "health_checks.kind = 'request'"),
+        ("haproxy", "health_checks.end_ejections = false", "outlier_detection=off", sweeps),
+        ("haproxy", "health_checks.new_servers = 'out'", "discovery.delay=never", discovery),
+        ("haproxy", "health_checks.new_servers = 'out'", "discovery.delay=never", restart),
+        ("haproxy", "discovery.crashes = true", "discovery.delay=never", discovery),
+        ("random", "discovery.crashes = true", "design=broadcast", "heartbeat = 'off'"),
+        ("nginx", "discovery.merge_window = '1s'", "health_checks=off", "outlier_detection = {}"),
+        ("nginx", "slow_start.window = '9s'", "health_checks=off", discovery),
+        ("nginx", "panic_threshold = 0.5", "health_checks=off", "health_checks = {}"),
+        ("caddy", "on_no_server = 'least_bad'", "servers.N.limit=off", "max_connections = 5"),
+        ("traefik", "outlier_detection.base_time = '1s'", "outlier_detection.ends=checks", sweeps),
+        ("traefik", "outlier_detection.interval = '1s'", "outlier_detection.ends=checks", "outlier_detection.success_rate = {}"),
+        ("linkerd", "outlier_detection.interval = '1s'", "outlier_detection.ends=trial", "outlier_detection.max_ejected = 0.9"),
+        ("caddy", "outlier_detection.max_time = '99s'", "outlier_detection.growth=none", "outlier_detection.growth = 'double'"),
+        ("caddy", "outlier_detection.cap = 'once'", "outlier_detection.max_ejected=1", "outlier_detection.max_ejected = 0.9"),
+        ("traefik", "outlier_detection.consecutive_gateway_failures = 2", "outlier_detection.consecutive_failures=1", "outlier_detection.consecutive_failures = 2"),
+        ("random", "timeouts.cancel = true", "clients.timeout=off", "timeouts.attempt = '1s'"),
+        ("random", "workload.idempotent = 0.5", "retries.max=0", "hedge.after = '1s'"),
+        ("haproxy", "workload.idempotent = 0.5", "retries.on=[\"refused\"]", "retries.on = ['lost']"),
+        ("kubernetes", "keepalive = false", "clients.connections=on", "clients.connections = 'off'"),
+    ];
+
+    for (policy, stated, cause, remedy) in rows {
+        let (key, _) = stated.split_once(' ').expect("a setting");
+        let text = format!("policy = '{policy}'\n{stated}");
+        assert_eq!(
+            find_cause(&audit(&text, &[]), key).as_deref(),
+            Some(cause),
+            "{text}"
+        );
+
+        let text = format!("{text}\n{remedy}");
+        assert_eq!(find_cause(&audit(&text, &[]), key), None, "{text}");
+    }
+}
+
+#[test]
+fn a_key_in_the_table_of_a_proxy_has_the_same_prerequisites() {
+    let audit = audit("policy.grpc.health_checks.rise = 1", &[]);
+    let cause = find_cause(&audit, "policy.grpc.health_checks.rise");
+    assert_eq!(cause.as_deref(), Some("health_checks.next=reconnect"));
+}
+
+#[test]
+fn a_file_may_hold_the_keys_of_another_policy() {
+    let key = "heartbeat.failure_timeout";
+    for (policies, changed, is_reported) in [
+        ("'nginx'", &[][..], true),
+        ("['nginx', 'caddy']", &[], true),
+        ("['nginx', 'random']", &[], false),
+        ("'nginx'", &["policy"], false),
+        ("['nginx', 'random']", &[key], true),
+    ] {
+        let audit = audit(&format!("policy = {policies}\n{key} = '1s'"), changed);
+        assert_eq!(
+            find_cause(&audit, key).is_some(),
+            is_reported,
+            "{policies} {changed:?}"
+        );
+        assert_eq!(audit.turned_off, [key]);
+    }
+}
+
+#[test]
+fn a_default_that_is_turned_off_is_no_assumption() {
+    for (policy, is_listed) in [("haproxy", true), ("grpc", false)] {
+        let audit = audit(&format!("policy = '{policy}'"), &[]);
+        for key in [
+            "health_checks.interval",
+            "health_checks.fall",
+            "health_checks.rise",
+        ] {
+            let is_found = audit.settings.iter().any(|setting| setting.key == key);
+            assert_eq!(is_found, is_listed, "{policy}: {key}");
+        }
+    }
+}
