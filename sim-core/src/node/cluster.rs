@@ -178,6 +178,7 @@ impl ClusterView {
         message: &MembershipMessage,
         context: &mut PeerContext<'_>,
     ) {
+        Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, 0.0).count_receipt(context.counters);
         self.drive(context, |membership, cx| {
             membership.handle(from, message, cx);
         });

@@ -3,7 +3,7 @@
 pub use super::checker::{Checker, SERVER_COUNT_KEYS};
 // `whole` is an alias of `count` for structs in which a field named `count` shadows the function.
 pub use super::assumed::{
-    Alternative::{Times, To},
+    Alternative::{Times, To, Untried},
     Condition, Counter,
 };
 pub use super::error::ErrorMessage;

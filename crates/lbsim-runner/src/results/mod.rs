@@ -173,14 +173,22 @@ impl Results {
         named.chain(self.limited_metrics())
     }
 
-    /// Returns the metrics on which the SLO of at least one point sets a limit.
+    /// Returns the metrics on which the SLO or `balancers.cpu.cores` sets a limit at some point.
     pub fn limited_metrics(&self) -> Vec<&'static Metric> {
         let bounds = self
             .points
             .iter()
             .flat_map(|point| point.study.slo.bounds());
         let limits = bounds.filter(|bound| !bound.is_off());
-        unique(limits.map(|bound| bound.metric))
+        let cores = self
+            .points
+            .iter()
+            .filter_map(|point| point.study.cores_limit());
+        unique(
+            limits
+                .map(|bound| bound.metric)
+                .chain(cores.map(|bound| bound.metric)),
+        )
     }
 
     /// Removes the metrics of features that no point uses, such as gossip. A metric stays if the

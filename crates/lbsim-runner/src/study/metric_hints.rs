@@ -40,7 +40,7 @@ mod tests {
     fn a_metric_is_found_by_its_spelling_its_name_or_its_description() {
         for (name, expected) in [
             ("eror_rate", "error_rate"),
-            ("max_node_requests_per_s", "max_balancer_requests_per_s"),
+            ("peak_node_cores", "peak_balancer_cores"),
             ("over_mean", "imbalance_max_over_mean"),
             ("throughput", "goodput_per_s"),
         ] {

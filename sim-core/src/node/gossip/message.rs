@@ -41,6 +41,11 @@ impl GossipMessage {
         matches!(self, Self::Statuses(exchange) if exchange.entries().any(|report| report.is_down))
     }
 
+    /// Splits the message into packets.
+    pub(super) fn transmission(&self, config: &GossipConfig) -> Transmission {
+        Transmission::new(self.bytes(), config.mtu_bytes.into(), config.loss)
+    }
+
     /// Returns the size of the message on the wire, without packet headers.
     fn bytes(&self) -> u64 {
         match self {
@@ -64,7 +69,15 @@ pub(super) fn send_reply<E>(
     reply: Reply<E>,
     wrap: fn(Exchange<E>) -> GossipMessage,
 ) {
-    Transmission::new(reply.streamed_bytes, config.mtu_bytes.into(), 0.0).count(context.counters);
+    if reply.streamed_bytes > 0 {
+        let stream = Transmission::new(reply.streamed_bytes, config.mtu_bytes.into(), 0.0);
+        stream.count(context.counters);
+        context
+            .outbox
+            .streamed_packets
+            .push((to, stream.wire_packets));
+    }
+
     for exchange in reply.messages {
         send(context, config, to, wrap(exchange));
     }
@@ -77,7 +90,7 @@ pub(super) fn send(
     to: NodeId,
     message: GossipMessage,
 ) {
-    let transmission = Transmission::new(message.bytes(), config.mtu_bytes.into(), config.loss);
+    let transmission = message.transmission(config);
     context.outbox.send(
         context.params,
         context.counters,

@@ -73,6 +73,7 @@ fn alternative_values(original: &Original<'_>, setting: &Setting) -> Vec<Value> 
             // `lower_limits` already tries a lower value for this key.
             Alternative::Times(_) if LIMITS.contains(&setting.doc.path) => None,
             Alternative::Times(factor) => multiply(&setting.value, factor),
+            Alternative::Untried => None,
         };
         values.extend(value);
     }

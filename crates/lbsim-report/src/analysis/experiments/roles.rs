@@ -39,6 +39,7 @@ const ROLES: [(Role, &[&str]); 3] = [
             "policy",
             "network",
             "balancers.count",
+            "balancers.cpu",
             "servers.N.name",
             "servers.N.count",
             "servers.N.concurrency",

@@ -38,7 +38,7 @@ pub(super) fn summarize_rows(
         if !overview::result_holds_all_limits(report) {
             let header = match capacity.axis {
                 CapacityAxis::Load => "HIGHEST LOAD",
-                CapacityAxis::Servers => "SMALLEST SIZE",
+                CapacityAxis::Servers | CapacityAxis::Balancers => "SMALLEST SIZE",
             };
             let limits = capacity.limits.iter().enumerate();
             let limits = limits

@@ -49,7 +49,7 @@ impl<'a> MetricValues<'a> {
             (1.0, metrics::label_with_unit(metric))
         };
         let limit_of = |row: &Row| match row.check_of(metric)? {
-            (Limit::Bound(bound), _) if row.study.slo.bounds().contains(bound) => {
+            (limit @ Limit::Bound(bound), _) if row.states_limit(limit) => {
                 Some(factor * bound.bound)
             }
             _ => None,

@@ -1,0 +1,47 @@
+//! The CPU time that a node needs, computed from what it has sent and received.
+//!
+//! No request waits for this CPU. Below their limit, real proxies add almost no latency, and above it,
+//! each proxy fails in a different way.
+
+use super::counters::NodeCounters;
+use crate::params::RunParams;
+use crate::util::time::{MICROSECOND, Nanos};
+
+/// What a health check costs in addition to a request, because the check opens and closes a connection.
+/// HAProxy 2.6 needed 100 µs for a check, and 30 µs for a request.
+const CHECK_CONNECTION_NS: Nanos = 70 * MICROSECOND;
+
+/// The work of a node since the start of the run that no other counter shows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CpuWork {
+    /// The requests that have reached the node, including rejected requests, the retries of clients and
+    /// the requests of the fault `bad_requests`.
+    pub(crate) requests: u64,
+    /// The packets that the node has sent or received for gossip, membership, subscriptions and the
+    /// registry. See [`Transmission::wire_packets`](super::peer_messages::Transmission::wire_packets).
+    pub(crate) packets: u64,
+}
+
+impl NodeCounters {
+    /// Returns the CPU time that the node has needed for heartbeats since the start of the run.
+    pub(crate) fn heartbeats_cpu_ns(&self, params: &RunParams) -> f64 {
+        let packets_per_heartbeat = if params.heartbeat.is_polled() { 2 } else { 1 };
+        let packets = packets_per_heartbeat * self.result.reports;
+        packets as f64 * params.node_cpu.per_message_ns as f64
+    }
+
+    /// Returns the CPU time that the node has needed for all other work since the start of the run, in
+    /// which it has sent `checks` health checks.
+    pub(crate) fn work_cpu_ns(&self, params: &RunParams, checks: u64) -> f64 {
+        let result = &self.result;
+        let requests = self.cpu.requests + result.retried + result.extra_attempts.hedges;
+        // The responses to probes are among the separate signals.
+        let packets = self.cpu.packets + result.probes + result.separate_signals;
+
+        let costs = params.node_cpu;
+        let per_check_ns = costs.per_request_ns + CHECK_CONNECTION_NS;
+        requests as f64 * costs.per_request_ns as f64
+            + checks as f64 * per_check_ns as f64
+            + packets as f64 * costs.per_message_ns as f64
+    }
+}
