@@ -2,6 +2,7 @@
 
 mod applications;
 mod chitchat;
+mod cpu;
 mod mechanisms;
 mod proxies;
 mod selftest;
