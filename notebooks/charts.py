@@ -28,6 +28,7 @@ TITLES = {
     "herd_index": "requests to the most selected server",
     "interval_ratio": "heartbeat interval / mean service time",
     "nodes": "load balancers",
+    "peak_balancer_cores": "cores of the busiest load balancer",
     "time_s": "time (s)",
     "us_per_request": "time per request (µs)",
     "view_age_ms_p50": "median view age (ms)",
