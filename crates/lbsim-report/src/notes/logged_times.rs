@@ -320,7 +320,7 @@ mod tests {
             let fleet = LoggedFleet {
                 workers: Some(2),
                 early_share,
-                ..CALM
+                ..QUIET
             };
             assert_eq!(warn(fleet, "", [100.0, 400.0]).len(), expected);
         }

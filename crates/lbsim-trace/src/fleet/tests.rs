@@ -216,7 +216,7 @@ fn a_slow_period_is_a_slowdown_but_no_queue_even_late_in_a_stream() {
 #[test]
 fn a_few_very_long_requests_do_not_hide_a_slowdown() {
     let mut lines = simulate(4_000, AMPLE, |number, line| {
-        line.service *= 1 + number / 2_000
+        line.service *= 1 + number / 2_000;
     });
     let expected = measure(&lines).slowdown.expect("milliseconds");
     assert!(expected > 0.6, "{expected}");
