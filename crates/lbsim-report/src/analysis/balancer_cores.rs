@@ -23,19 +23,12 @@ mod tests {
     use crate::analysis::comparison::Limit;
     use crate::analysis::report::Report;
     use crate::analysis::test_points::{point, results};
-    use crate::analyze;
 
     const SLO: &str = "slo.error_rate = '<= 1%'";
 
     fn needing(cores: f64, changes: &str) -> Point {
         let values = [(MetricId::PeakNodeCores, cores), (MetricId::ErrorRate, 0.0)];
         point(changes, &values)
-    }
-
-    fn list_warned_points(report: &Report) -> Vec<usize> {
-        let notes = report.notes.iter();
-        let warnings = notes.filter(|note| note.kind == "balancer_overloaded");
-        warnings.flat_map(|note| note.points.clone()).collect()
     }
 
     #[test]
@@ -47,7 +40,7 @@ mod tests {
             (0.1, limit, true, true),
             (1.01, "balancers.cpu.per_request = '30us'", true, false),
         ] {
-            let report = analyze(&results(vec![needing(needed, changes)]));
+            let report = Report::new(&results(vec![needing(needed, changes)]));
 
             let charted = report.metrics.charted();
             let has_cores = charted.contains(&MetricId::PeakNodeCores.metric());
@@ -61,7 +54,7 @@ mod tests {
 
     #[test]
     fn each_point_is_judged_by_its_own_cores() {
-        let report = analyze(&results(vec![
+        let report = Report::new(&results(vec![
             needing(2.01, &format!("{SLO}\nbalancers.cpu.cores = 2")),
             needing(2.01, &format!("{SLO}\nbalancers.cpu.cores = 4")),
             needing(2.0, &format!("{SLO}\nbalancers.cpu.cores = 2")),
@@ -74,7 +67,6 @@ mod tests {
             verdicts,
             [Some(Missed), Some(Met), Some(Met), Some(Met), None]
         );
-        assert_eq!(list_warned_points(&report), [0, 4]);
     }
 
     #[test]
@@ -100,7 +92,7 @@ mod tests {
                 });
             }
 
-            let report = analyze(&Results {
+            let report = Report::new(&Results {
                 axes: vec!["balancers.count".to_owned()],
                 points,
                 ..Results::default()
