@@ -4,7 +4,10 @@
 //! each proxy fails in a different way.
 
 use super::counters::NodeCounters;
+use super::subscriptions::Subscriptions;
 use crate::params::RunParams;
+use crate::policy::view::View;
+use crate::util::ids::{NodeId, ServerId};
 use crate::util::time::{MICROSECOND, Nanos};
 
 /// What a health check costs in addition to a request, because the check opens and closes a connection.
@@ -18,16 +21,29 @@ pub(crate) struct CpuWork {
     /// the requests of the fault `bad_requests`.
     pub(crate) requests: u64,
     /// The packets that the node has sent or received for gossip, membership, subscriptions and the
-    /// registry. See [`Transmission::wire_packets`](super::peer_messages::Transmission::wire_packets).
+    /// registry, and its polls. See [`Transmission::wire_packets`](super::peer_messages::Transmission::wire_packets).
     pub(crate) packets: u64,
 }
 
 impl NodeCounters {
     /// Returns the CPU time that the node has needed for heartbeats since the start of the run.
     pub(crate) fn heartbeats_cpu_ns(&self, params: &RunParams) -> f64 {
-        let packets_per_heartbeat = if params.heartbeat.is_polled() { 2 } else { 1 };
-        let packets = packets_per_heartbeat * self.result.reports;
-        packets as f64 * params.node_cpu.per_message_ns as f64
+        self.result.reports as f64 * params.node_cpu.per_message_ns as f64
+    }
+
+    /// Counts one round of polls by `node`, which polls each of its servers whether or not the server responds.
+    pub(crate) fn count_polls(
+        &mut self,
+        params: &RunParams,
+        node: NodeId,
+        view: &View,
+        subscriptions: &Subscriptions,
+    ) {
+        for server in (0..params.context.servers).map(ServerId) {
+            if view.is_member(server) && subscriptions.of(server).binary_search(&node).is_ok() {
+                self.cpu.packets += 1;
+            }
+        }
     }
 
     /// Returns the CPU time that the node has needed for all other work since the start of the run, in
