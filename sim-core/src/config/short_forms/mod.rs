@@ -102,12 +102,12 @@ fn expand_faults(value: &Value) -> Option<Value> {
     faults.retain(|fault| fault.as_str() != Some(NO_FAULT));
 
     for fault in &mut faults {
-        if let Some(text) = fault.as_str() {
-            // On the command line, a comma separates the faults that a sweep compares.
-            let [text] = split_list(text)[..] else {
-                return None;
-            };
-            fault.value = parse_fault(text).ok()?;
+        // On the command line, a comma separates the faults that a sweep compares.
+        if let Some(text) = fault.as_str()
+            && let [text] = split_list(text)[..]
+            && let Ok(expanded) = parse_fault(text)
+        {
+            fault.value = expanded;
             fault.locate_built_in_parts();
         }
     }

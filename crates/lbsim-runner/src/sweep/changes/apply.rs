@@ -15,8 +15,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use sim_core::config::{ConfigError, Design};
-use sim_core::settings::overrides::expand_index;
-use sim_core::settings::prelude::ON;
+use sim_core::settings::overrides::{UNSET, expand_index};
+use sim_core::settings::prelude::{OFF, ON};
 use sim_core::settings::{Override, Value, join, path_covers};
 
 use super::policy_tables::PolicyTables;
@@ -134,16 +134,49 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Returns the leaves that this source sets by assigning `assigned` to each of `keys`.
-    fn split_into_leaves(self, keys: &[String], assigned: &'a Value) -> Vec<Leaf<'a>> {
-        keys.iter()
-            .flat_map(|key| list_leaves(key, assigned))
-            .map(|(path, value)| Leaf {
-                source: self,
-                path,
-                value,
-            })
-            .collect()
+    /// Returns the leaves that this source has set in the scenario `root`, by assigning `assigned` to each
+    /// of `keys`.
+    fn list_set_leaves(self, keys: &[String], assigned: &Value, root: &Value) -> Vec<Leaf<'a>> {
+        let mut leaves = Vec::new();
+        for key in keys {
+            for (path, value) in list_leaves(key, assigned) {
+                let leaf = self.create_leaf(path, value);
+                if leaf.is_still_in(root) {
+                    leaves.push(leaf);
+                } else if value.as_str() != Some(UNSET) {
+                    leaves.extend(self.list_expanded_leaves(&leaf.path, root));
+                }
+            }
+        }
+        leaves
+    }
+
+    /// Returns the leaves into which a short form at `path`, such as `service_time = "20ms"`, has been
+    /// expanded in `root`.
+    fn list_expanded_leaves(self, path: &str, root: &Value) -> Vec<Leaf<'a>> {
+        if let Some(expanded) = find(root, path) {
+            let leaves = list_leaves(path, expanded).into_iter();
+            return leaves
+                .map(|(path, value)| self.create_leaf(path, value))
+                .collect();
+        }
+
+        // `heartbeat.interval = "off"` turns its whole table off.
+        if let Some((table, _)) = path.rsplit_once('.')
+            && let Some(value) = find(root, table)
+            && value.as_str() == Some(OFF)
+        {
+            return vec![self.create_leaf(table.to_owned(), value)];
+        }
+        Vec::new()
+    }
+
+    fn create_leaf(self, path: String, value: &Value) -> Leaf<'a> {
+        Leaf {
+            source: self,
+            path,
+            value: value.clone(),
+        }
     }
 }
 
@@ -159,7 +192,7 @@ struct Contradiction<'a> {
 struct Leaf<'a> {
     source: Source<'a>,
     path: String,
-    value: &'a Value,
+    value: Value,
 }
 
 /// How an override has undone a [`Leaf`].
@@ -270,8 +303,7 @@ impl<'a> PointChanges<'a> {
                     }
                 }
 
-                let leaves = source.split_into_leaves(&keys, &next.value);
-                explicit.extend(leaves.into_iter().filter(|leaf| leaf.is_still_in(root)));
+                explicit.extend(source.list_set_leaves(&keys, &next.value, root));
             }
         }
 
@@ -333,7 +365,7 @@ impl Leaf<'_> {
 
     /// Returns whether the scenario `root` still has this value at this path.
     fn is_still_in(&self, root: &Value) -> bool {
-        find(root, &self.path).is_some_and(|actual| is_kept(self.value, actual))
+        find(root, &self.path).is_some_and(|actual| is_kept(&self.value, actual))
     }
 
     /// Returns how an override of `keys` has undone this leaf. `root` is the scenario afterward.

@@ -36,6 +36,14 @@ struct Edit {
     is_private: bool,
 }
 
+impl Edit {
+    /// Returns the key without `policy` and the name of the policy.
+    fn path_in_table(&self) -> String {
+        let segments = split_key(&self.setting.key).unwrap_or_default();
+        segments.get(2..).unwrap_or_default().join(".")
+    }
+}
+
 impl<'a> PolicyTables<'a> {
     /// `overrides` holds all overrides that apply to `scenario`, in order, each with its change.
     pub fn new(scenario: &'a Document, overrides: &[(&'a Change, &'a Override)]) -> Self {
@@ -110,18 +118,37 @@ impl<'a> PolicyTables<'a> {
         let [key, policy, _, ..] = &segments[..] else {
             return false;
         };
-        let inherits = |name: &&str| {
-            let mut sources = self.list_sources(name);
-            if let Some(stated) = self.stated {
-                let last = sources[sources.len() - 1];
-                sources.extend(list_bases(stated, last));
-                sources.extend(self.find_stated(last).and_then(|table| base_name(table)));
-            }
-            sources.contains(&policy.as_str())
-        };
         key == POLICY
             && !self.selected.contains(&policy.as_str())
-            && self.selected.iter().any(inherits)
+            && self.selected.iter().any(|name| self.inherits(name, policy))
+    }
+
+    /// Returns whether the table of `name` starts from that of `base`, or is that table.
+    fn inherits(&self, name: &str, base: &str) -> bool {
+        let mut sources = self.list_sources(name);
+        if let Some(stated) = self.stated {
+            let last = sources[sources.len() - 1];
+            sources.extend(list_bases(stated, last));
+            sources.extend(self.find_stated(last).and_then(|table| base_name(table)));
+        }
+        sources.contains(&base)
+    }
+
+    /// Returns whether `edit` changes an inherited table, but every policy that inherits the table sets
+    /// the same key itself.
+    fn is_overridden_everywhere(&self, edit: &Edit) -> bool {
+        let path = edit.path_in_table();
+        let sets_key = |name: &str| {
+            let is_own = |other: &Edit| other.policy == name && other.path_in_table() == path;
+            let stated = self.find_stated(name);
+            self.edits.iter().any(is_own)
+                || stated.is_some_and(|table| find(table, &path).is_some())
+        };
+
+        let heirs = self.selected.iter();
+        let mut heirs = heirs.filter(|name| self.inherits(name, &edit.policy));
+        let is_single_value = !matches!(edit.setting.value.value, Value::Table(_));
+        is_single_value && self.is_only_inherited(&edit.setting) && heirs.all(|name| sets_key(name))
     }
 
     /// Gives each policy of `document` its inherited table. All overrides must already be applied.
@@ -146,6 +173,20 @@ impl<'a> PolicyTables<'a> {
                     policies.location.clone(),
                     table.clone(),
                 ));
+            }
+        }
+
+        for edit in &self.edits {
+            if !edit.is_private && self.is_overridden_everywhere(edit) {
+                let problem =
+                    "has no effect, because each variant of this policy sets the key itself";
+                let error = ConfigError {
+                    origin: Origin::Option(SET.to_owned()),
+                    ..ConfigError::new(&edit.setting.key, problem)
+                };
+                document
+                    .errors
+                    .push(error.fix("set the key in the variant"));
             }
         }
 
