@@ -398,6 +398,12 @@ impl RequestHandling {
         self.clients.retries.max > 0
     }
 
+    /// Returns whether attempts reuse connections: idle ones, or the long-lived connections of the clients.
+    #[doc(hidden)]
+    pub const fn reuses_connections(&self) -> bool {
+        self.keepalive || self.clients.connections.is_some()
+    }
+
     /// Returns whether clients retry, or load balancers do more than retry immediately.
     fn has_advanced_features(&self) -> bool {
         let timeouts = &self.timeouts;

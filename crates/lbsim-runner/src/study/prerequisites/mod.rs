@@ -198,6 +198,7 @@ impl Prerequisites<'_> {
             }
             P::BoundRequests => {
                 let can_select_full_server = scenario.policy.capacity_gate() != Some(Gate::On)
+                    || scenario.policy.requirements().probes
                     || scenario.sticky.is_some()
                     || handling.clients.connections.is_some()
                     || self.repeats_attempts();
