@@ -129,12 +129,14 @@ pub struct Matches<T> {
 enum Rank {
     /// The entry has this position in [`Searchable::meant_by`].
     Meant(usize),
+    /// The word is declared as another name for the key, as `workers` is for `servers.N.concurrency`.
+    OtherName,
     /// The word is a whole dotted segment, as `slo` is in `slo.METRIC`.
     Segment,
     /// The word is any other part of the name, as `slo` is in `slow_start`.
     Part,
-    /// The word is another name for the key, or part of a service registry's name for it.
-    OtherName,
+    /// The word is part of a service registry's name for the key.
+    RegistryName,
 }
 
 /// Searches `entries` for `word`, ignoring case. In a name, `-`, `_` and a space are equal.
@@ -151,12 +153,14 @@ pub fn search<T: Searchable>(entries: Vec<T>, word: &str) -> Matches<T> {
         let name = normalize(entry.name());
         if let Some(position) = meant.iter().position(|other| *other == entry.name()) {
             ranked.push((Rank::Meant(position), entry));
+        } else if is_other_name(entry.name(), word) {
+            ranked.push((Rank::OtherName, entry));
         } else if format!(".{name}.").contains(&format!(".{path}.")) {
             ranked.push((Rank::Segment, entry));
         } else if name.contains(&path) {
             ranked.push((Rank::Part, entry));
-        } else if is_known_as(entry.name(), word) || is_other_name(entry.name(), word) {
-            ranked.push((Rank::OtherName, entry));
+        } else if is_known_as(entry.name(), word) {
+            ranked.push((Rank::RegistryName, entry));
         } else if find_mention(&entry, word).is_some() {
             mentioning.push(entry);
         }

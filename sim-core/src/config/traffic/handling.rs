@@ -505,7 +505,7 @@ mod tests {
             ("timeouts.cancel = true\nclients.timeout = '1s'", true, true),
             ("retries.max = 1", true, false),
             ("retries = { max = 1, avoid = 'tried' }", true, true),
-            ("retries.avoid = 'tried'", false, false),
+            ("retries.avoid = 'tried'", true, false),
             ("hedge.after = '1s'", true, true),
             ("keepalive = false", true, false),
         ] {
