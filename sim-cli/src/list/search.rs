@@ -210,7 +210,7 @@ mod tests {
             ("self-preservation", "panic_threshold"),
             ("protectThreshold", "panic_threshold"),
             ("attempt-timeout", "timeouts.attempt"),
-            ("nodes", "balancers"),
+            ("nodes", "balancers.count"),
             ("workers", "servers.N.concurrency"),
             ("preStop", "faults.N.restart.grace"),
         ] {
