@@ -91,14 +91,14 @@ impl Match {
 }
 
 /// The words of an unknown key.
-struct Guess {
+struct UnknownKey {
     table: Words,
     /// The words of the last segment that do not repeat the table, unless all do.
     name: Words,
     all: Words,
 }
 
-impl Guess {
+impl UnknownKey {
     fn new(written: &str) -> Self {
         let (table, name) = split_last(policy_parameter(written).unwrap_or(written));
         let table = to_words(table);
@@ -110,7 +110,7 @@ impl Guess {
         Self { table, name, all }
     }
 
-    /// Compares the guess with one `name` of `key`, which is in a table with the words `table`. Returns `None` if
+    /// Compares the unknown key with one `name` of `key`, which is in a table with the words `table`. Returns `None` if
     /// they have too little in common for a hint.
     fn compare(&self, key: &KeyDoc, table: &Words, name: &Name) -> Option<Distance> {
         let missing_words = name.words.difference(&self.all).count();
@@ -147,7 +147,7 @@ impl Guess {
 /// Returns the `keys` that match the unknown dotted key `written` equally well, the likeliest first. Each
 /// shares a word with the last segment of `written`.
 pub(super) fn find_matches(written: &str, keys: &[KeyDoc]) -> Vec<Match> {
-    let guess = Guess::new(written);
+    let unknown = UnknownKey::new(written);
     let mut matches = Vec::new();
     for key in keys {
         // The name of a policy says nothing about its parameters, which many policies share.
@@ -168,7 +168,7 @@ pub(super) fn find_matches(written: &str, keys: &[KeyDoc]) -> Vec<Match> {
             });
         }
         for name in names {
-            if let Some(distance) = guess.compare(key, &table, &name) {
+            if let Some(distance) = unknown.compare(key, &table, &name) {
                 matches.push(Match {
                     path: path.clone(),
                     example: name.example,

@@ -98,7 +98,7 @@ fn compare_with_log(notes: &mut Notes, point: &Point, summary: &Summary, logged:
         format_reading(p99),
         format_rounded_duration(logged.mean_ns as f64),
         format_rounded_duration(logged.p99_ns as f64),
-        advise(&point.scenario, summary, is_too_high)
+        suggest_checks(&point.scenario, summary, is_too_high)
     );
     notes.warn("differs_from_log", message).severity = Some(deviation);
 }
@@ -127,7 +127,7 @@ fn format_reading(latency_ms: Reading) -> String {
 }
 
 /// Says what to check if the replay of `scenario` differs from its log.
-fn advise(scenario: &Scenario, summary: &Summary, is_too_high: bool) -> String {
+fn suggest_checks(scenario: &Scenario, summary: &Summary, is_too_high: bool) -> String {
     let is_simulated = |workers| {
         let mut groups = scenario.servers.iter();
         groups.any(|group| group.concurrency == workers)
@@ -160,7 +160,7 @@ fn check_stated_workers(notes: &mut Notes, summary: &Summary) {
         let message = format!(
             "Trace {}: with `workers={workers}`, {:.0}% of the requests would end before they start, so \
              lbsim subtracts too much, and the forecast is too low. State the number of requests that a \
-             server works on at once, in all its processes.",
+             server works on at the same time, in all its processes.",
             summary.file,
             100.0 * fleet.early_share
         );

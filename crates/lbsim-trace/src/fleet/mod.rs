@@ -25,7 +25,7 @@ use crate::request::Request;
 /// What a trace shows about the fleet that wrote it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LoggedFleet {
-    /// The largest number of servers that answered requests at the same time, if the trace names them.
+    /// The largest number of servers that served requests at the same time, if the trace names them.
     pub servers: Option<u32>,
     /// The workers per server, as stated or found. If present, the service times exclude the wait for them.
     pub workers: Option<u32>,
@@ -75,7 +75,7 @@ impl FleetMeter {
     ) -> Result<Self, UserError> {
         let names_servers = first_batch.iter().any(|request| request.server.is_some());
         let has_milliseconds = log.resolution_ns <= MILLISECOND;
-        // A table of service times is a log too if it says which server has answered.
+        // A table of service times is a log too if it says which server has responded.
         let is_log = log.layout().has_logged_times || (log.has_service_times && names_servers);
 
         let missing = if !log.has_service_times {

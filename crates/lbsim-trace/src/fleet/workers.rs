@@ -21,10 +21,10 @@ const MAX_EARLY_SHARE: f64 = 0.01;
 /// Otherwise, the pool is merely so large that few requests contradict it.
 const MIN_EXPLAINED_SHARE: f64 = 0.8;
 
-/// With fewer waiting requests, the number of workers is a guess.
+/// With fewer waiting requests, the number of workers is unreliable.
 const MIN_WAITING_REQUESTS: f64 = 100.0;
 
-/// Waits below this share of the logged time do no harm.
+/// Waits below this share of the logged time hardly change a forecast.
 const MIN_WAIT_SHARE: f64 = 0.01;
 
 /// Returns the number of workers per server whose waits explain the logged times of `requests`, if there

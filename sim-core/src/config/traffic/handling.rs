@@ -28,7 +28,7 @@ settings! {
         /// clients, see `clients.timeout`.
         "timeouts" => timeouts: TimeoutsConfig = TimeoutsConfig::default(), Table;
         /// The retry policy: how the load balancer repeats failed attempts.
-        "retries" => retries: Retries = Retries::default(), Needs(&[Prerequisite::Retries], OrOff(Table));
+        "retries" => retries: Retries = Retries::default(), Requires(&[Prerequisite::Retries], OrOff(Table));
         /// Request hedging, if enabled.
         "hedge" => hedge: Option<Hedge> = None, optional_table(Table);
         /// Whether a load balancer reuses its idle connections to servers. On such a connection, an attempt
@@ -41,7 +41,7 @@ settings! {
                 (Counter::DownServer, To("false")),
                 (Counter::TimedOut, To("false")),
                 (Counter::AttemptTimedOut, To("false")),
-            ], ActsOnlyIf(Condition::DropsPackets, Needs(&[Prerequisite::PooledConnections], Flag)));
+            ], ActsOnlyIf(Condition::DropsPackets, Requires(&[Prerequisite::PooledConnections], Flag)));
     }
 
     /// The timeout, the retries and the connections of the clients.
@@ -56,7 +56,7 @@ settings! {
             ], or_off(POSITIVE_TIME));
         /// Retries by clients. They come on top of those by load balancers, which the top-level `retries` sets.
         "retries" => retries: ClientRetryConfig = ClientRetryConfig::default(),
-            Needs(&[Prerequisite::ClientRetries], OrOff(Table));
+            Requires(&[Prerequisite::ClientRetries], OrOff(Table));
         /// Long-lived client connections. With `off`, a server is selected for every request.
         "connections" => connections: Option<ConnectionsConfig> = None,
             Assumed(&[(Counter::Connection, To(OFF))], optional_table(Table));
@@ -68,7 +68,7 @@ settings! {
         /// `option abortonclose`. Otherwise, the request stays queued, counts as load and can be retried,
         /// although no client receives its response.
         "abort_on_close" => abort_on_close: bool = true,
-            Assumed(&[(Counter::TimedOut, To("true"))], Needs(&[Prerequisite::ClientTimeout], Flag));
+            Assumed(&[(Counter::TimedOut, To("true"))], Requires(&[Prerequisite::ClientTimeout], Flag));
         /// Time after arrival at which the load balancer abandons the request and counts a failure
         /// for the server, like a route timeout. With `off`, only clients time out and servers
         /// are not penalized.
@@ -78,14 +78,14 @@ settings! {
         /// Whether servers are notified of the attempts that a load balancer abandons, and stop working on them.
         /// A timeout of the client reaches the server only with `abort_on_close`.
         "cancel" => cancel: bool = false,
-            Assumed(&[(Counter::TimedOut, To("true"))], Needs(&[Prerequisite::AnyTimeout], Flag));
+            Assumed(&[(Counter::TimedOut, To("true"))], Requires(&[Prerequisite::AnyTimeout], Flag));
         /// Time after which a single attempt is abandoned. If `timeouts.connect` is set, only that
         /// applies until the attempt has a connection.
         "attempt" => attempt_ns: Option<Nanos> = None,
             Assumed(&[
                 (Counter::AttemptTimedOut, To(OFF)),
                 (Counter::TimedOut, To("500ms")),
-            ], Needs(&[Prerequisite::TimeForAttempt], or_off(POSITIVE_TIME)));
+            ], Requires(&[Prerequisite::TimeForAttempt], or_off(POSITIVE_TIME)));
         /// Time after which an attempt counts as refused if its new connection gets no reply, for example from
         /// an unreachable host. TCP tries again every second at first. An attempt on an idle connection
         /// (`keepalive`) waits for the other timeouts instead.
@@ -117,7 +117,7 @@ settings! {
         /// `refused` and `full`, servers may process the request twice.
         "non_idempotent" => non_idempotent: Option<FailureKinds> = None,
             Assumed(&[(Counter::Retry, To("all"))],
-                Needs(&[Prerequisite::NonIdempotentRequests], OrWord("all", FailureSet)));
+                Requires(&[Prerequisite::NonIdempotentRequests], OrWord("all", FailureSet)));
         /// Time after a request's first attempt from which no retry starts. Attempts in flight
         /// continue.
         "deadline" => deadline_ns: Option<Nanos> = None, or_off(POSITIVE_TIME);
@@ -157,7 +157,7 @@ settings! {
         /// Whether a retry goes to the load balancer of the failed try, as with a sidecar. Otherwise,
         /// it goes to a random one, unless it belongs to a session or a closed-loop client.
         "same_balancer" => same_balancer: bool = false,
-            Assumed(&[(Counter::ClientRetry, To("true"))], Needs(&[Prerequisite::Peers], Flag));
+            Assumed(&[(Counter::ClientRetry, To("true"))], Requires(&[Prerequisite::Peers], Flag));
     }
 
     /// Long-lived client connections. The policy selects a server per connection instead of per

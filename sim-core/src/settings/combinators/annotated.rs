@@ -2,7 +2,7 @@
 //! the key's [`KeyDoc`].
 //!
 //! [`WithRangeText`] and [`Like`] change the text of `lbsim list keys`. [`Assumed`], [`ActsOnlyIf`] and
-//! [`MainAssumption`] tell the report which defaults may have decided a result. [`Needs`] says when
+//! [`MainAssumption`] tell the report which defaults may have decided a result. [`Requires`] says when
 //! another setting turns a key off.
 
 use super::list_inner;
@@ -99,9 +99,9 @@ impl<T, K: ValueType<T>> ValueType<T> for MainAssumption<K> {
 }
 
 /// Wraps the value type of a key or a table that has no effect unless all prerequisites are met.
-pub(crate) struct Needs<K>(pub &'static [Prerequisite], pub K);
+pub(crate) struct Requires<K>(pub &'static [Prerequisite], pub K);
 
-impl<T, K: ValueType<T>> ValueType<T> for Needs<K> {
+impl<T, K: ValueType<T>> ValueType<T> for Requires<K> {
     forward_to_inner!(1);
 
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {

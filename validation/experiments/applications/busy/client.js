@@ -1,7 +1,7 @@
 // Usage: node client.js PLAN
 //
 // PLAN is a JSON file with a sorted list of [time in ms, port, path]. The client sends each request at its time,
-// whether or not earlier requests have been answered. It then prints the p99 of how late it sent them, in ms.
+// whether or not earlier requests have got a response. It then prints the p99 of how late it sent them, in ms.
 const fs = require('fs');
 const net = require('net');
 

@@ -1,12 +1,12 @@
-// Usage: node server.js PORT SLOTS
+// Usage: node server.js PORT WORKERS
 //
-// Each request waits in a FIFO queue for one of SLOTS, and then sleeps for the `sleep_ms` in its query.
-// 0 slots are no limit.
+// Each request waits in a FIFO queue for one of WORKERS, and then sleeps for the `sleep_ms` in its query.
+// 0 workers are no limit.
 const http = require('http');
 
-const [port, slots] = process.argv.slice(2).map(Number);
+const [port, workers] = process.argv.slice(2).map(Number);
 const queue = [];
-let free = slots || Infinity;
+let free = workers || Infinity;
 
 function startWaitingRequests() {
   while (free > 0 && queue.length > 0) {
