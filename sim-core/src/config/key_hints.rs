@@ -137,6 +137,13 @@ fn find_intended_keys(error: &ConfigError, keys: &[KeyDoc]) -> Vec<Match> {
     let (table, name) = split_last(&error.key);
     let is_known_name = keys.iter().any(|key| split_last(key.path).1 == name);
     let corrected = written.replacen(&error.key, &join(table, spelling), 1);
+    if keys
+        .iter()
+        .any(|key| key.path == corrected && key.is_required())
+    {
+        return Vec::new();
+    }
+
     let [corrected, intended] =
         [&corrected, &best.path].map(|path| policy_parameter(path).unwrap_or(path));
     let is_typo = corrected == intended || !best.is_exact() && !is_known_name;
@@ -178,6 +185,7 @@ mod tests {
         for (written, expected) in [
             ("nodes.count", "did you mean `balancers`?"),
             ("heartbeat.intervall", "did you mean `interval`?"),
+            ("server", "did you mean `servers`?"),
             ("timeout", "did you mean `clients.timeout`"),
             ("backlog", "did you mean `servers.0.backlog`"),
             (
