@@ -50,9 +50,9 @@ fn the_heading_describes_the_log_even_after_the_log_is_gone() {
 
     for text in [first, screen(&sandbox, "sweep out")] {
         let expected = [
-            "4 servers (from the log) with 3 to 4 workers and",
+            "Servers 4 (from the log) with 3 to 4 workers;",
             "minus the queueing for 4 workers per server, mean 209 ms",
-            "Log: 4 servers, mean latency 428 ms, p99 1.63 s",
+            "Log 4 servers, mean latency 428 ms, p99 1.63 s",
             "use `--concurrency 4`",
         ];
         assert_contains(&text, &expected);
@@ -69,7 +69,7 @@ fn both_checks_warn_if_the_queueing_stays_in_the_times() {
     let sandbox = sandbox_with_log();
     let removed = screen(&sandbox, &format!("run {REPLAY} --servers 4"));
     assert!(!removed.contains("Warning") && !removed.contains("from the log"));
-    assert_contains(&removed, &["4 servers with 4 workers (assumed"]);
+    assert_contains(&removed, &["4 with 4 workers (assumed"]);
 
     let off = "--set workload.arrivals.trace.workers=off";
     let kept = screen(&sandbox, &format!("run {REPLAY} {off}"));

@@ -55,9 +55,9 @@ fn without_a_file_heartbeats_matter_and_the_screen_names_what_was_assumed() {
     assert_contains(
         &text,
         &[
-            "(broadcast)",
+            "broadcast; heartbeats every 10 ms to 1 s",
             "70% of capacity",
-            "4 workers and a FIFO queue",
+            "20 with 4 workers",
         ],
     );
 }

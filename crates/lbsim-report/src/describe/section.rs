@@ -3,51 +3,60 @@
 use crate::format::facts::Facts;
 use crate::format::join_truncated;
 
+/// How much a heading says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Length {
+    /// Only what is needed to read the results, so that they stay in view in a terminal.
+    Brief,
+    /// Every detail, with the names of the keys.
+    Full,
+}
+
 /// What a [`Section`] is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
-    /// The load balancers, the mean request rate, and the number and length of the runs.
-    Setup,
+    /// The policy, if all points of a sweep have the same.
+    Policy,
     /// The size and the speed of the servers.
     Servers,
+    /// The mean request rate, and the load balancers that forward the requests.
+    Traffic,
     /// The peak request rate.
-    Load,
+    Peak,
     /// The servers and the latency in the replayed log.
     Log,
-    /// The interval of the heartbeats.
-    Heartbeats,
-    /// The interval of the gossip rounds.
-    Gossip,
+    /// How the load balancers share state, and the intervals of the heartbeats and the gossip.
+    Design,
     /// The injected faults, and how soon the load balancers detect them.
     Fault,
     /// The rules by which a load balancer marks a server as down.
     Detection,
     /// How load balancers learn which servers exist.
-    ServerList,
+    Discovery,
     /// The retries and the timeouts.
     Retries,
     /// The names of the custom extensions that the scenario turns on.
     Extension,
-    /// The keys that the user has set, and that no other section states.
-    AlsoSet,
+    /// The number and the length of the runs, and the file that describes them.
+    Runs,
 }
 
 impl Topic {
     /// Returns the label of the topic's row.
     pub const fn label(self) -> &'static str {
         match self {
-            Self::Setup => "Setup",
+            Self::Policy => "Policy",
             Self::Servers => "Servers",
-            Self::Load => "Load",
+            Self::Traffic => "Traffic",
+            Self::Peak => "Peak",
             Self::Log => "Log",
-            Self::Heartbeats => "Heartbeats",
-            Self::Gossip => "Gossip",
+            Self::Design => "Design",
             Self::Fault => "Fault",
             Self::Detection => "Detection",
-            Self::ServerList => "Server list",
+            Self::Discovery => "Discovery",
             Self::Retries => "Retries",
             Self::Extension => "Extension",
-            Self::AlsoSet => "Also set",
+            Self::Runs => "Runs",
         }
     }
 }

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use sim_core::util::format::MAX_LISTED;
 pub use sim_core::util::format::join_truncated;
-pub use wrap::{break_line, fit_lines, wrap, wrap_after};
+pub use wrap::{break_line, fit_lines, hang, wrap, wrap_after};
 
 /// The widest output, in columns. Longer lines are hard to read.
 pub const MAX_WIDTH: usize = 100;

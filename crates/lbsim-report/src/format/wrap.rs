@@ -25,6 +25,28 @@ pub fn wrap_after(prefix: &str, text: &str) -> String {
     wrapped
 }
 
+/// Breaks each line of `text` at `width` columns, and indents the continuation lines, so that the
+/// start of each item of a list stands out.
+pub fn hang(text: &str, width: usize) -> String {
+    const INDENT: &str = "  ";
+
+    let mut lines = Vec::new();
+    for line in text.split('\n') {
+        let mut parts = break_line(line, width).into_iter();
+        lines.extend(parts.next());
+
+        let rest: Vec<String> = parts.map(|part| part.trim_start().to_owned()).collect();
+        if !rest.is_empty() {
+            let margin = &line[..line.len() - line.trim_start_matches(' ').len()];
+            lines.extend(break_line(
+                &format!("{margin}{INDENT}{}", rest.join(" ")),
+                width,
+            ));
+        }
+    }
+    lines.join("\n")
+}
+
 /// Wraps the lines of `text` that are too wide, and changes nothing else.
 pub fn fit_lines(text: &str) -> String {
     text.split('\n')
@@ -123,6 +145,12 @@ mod tests {
         let lines = break_line("  wait 54 ms, then run `lbsim run x` again", 15);
         let expected = ["  wait 54 ms,", "  then run", "  `lbsim run x`", "  again"];
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn the_items_of_a_list_have_a_hanging_indent() {
+        let expected = "aa bb cc\n  dd ee\n  ff\ngg\n hh ii\n   jj";
+        assert_eq!(hang("aa bb cc dd ee ff\ngg\n hh ii jj", 8), expected);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use sim_core::util::format::unique;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::Notes;
+use crate::analysis::report::NoteKind;
 use crate::format::number::{format_rounded_duration, millis, pluralize};
 
 /// The replay of the logged fleet may differ from its log by this fraction. Near saturation, two real runs
@@ -100,7 +101,7 @@ fn compare_with_log(notes: &mut Notes, point: &Point, summary: &Summary, logged:
         format_rounded_duration(logged.p99_ns as f64),
         suggest_checks(&point.scenario, summary, is_too_high)
     );
-    notes.warn("differs_from_log", message).severity = Some(deviation);
+    notes.add(NoteKind::DiffersFromLog, message).severity = Some(deviation);
 }
 
 /// Returns by which fraction of `logged_ns` the `simulated` latency is higher, or lower if it is negative.
@@ -164,7 +165,7 @@ fn check_stated_workers(notes: &mut Notes, summary: &Summary) {
             summary.file,
             100.0 * fleet.early_share
         );
-        notes.warn("too_few_workers", message);
+        notes.add(NoteKind::TooFewWorkers, message);
     }
 }
 
@@ -177,7 +178,7 @@ fn check_slowdown(notes: &mut Notes, summary: &Summary) {
              logged times. If the servers were busy, the latency is far too high. Log milliseconds and the server of \
              each request (in NGINX, `$msec` and `$upstream_addr`), or replace the logged times with `--service-time`."
         );
-        notes.warn("logged_times", message);
+        notes.add(NoteKind::LoggedTimes, message);
         return;
     };
     if slowdown <= MAX_SLOWDOWN {
@@ -194,7 +195,7 @@ fn check_slowdown(notes: &mut Notes, summary: &Summary) {
          database or a CPU, the forecast for more traffic is too low: confirm it with a load test.",
         100.0 * slowdown
     );
-    notes.warn("slowdown", message).severity = Some(slowdown);
+    notes.add(NoteKind::Slowdown, message).severity = Some(slowdown);
 }
 
 /// Says if the replay gives the servers work that the logged servers may not have done.
@@ -205,7 +206,7 @@ fn check_extra_work(notes: &mut Notes, scenario: &Scenario, summary: &Summary) {
             "No status field was found in {file}, so timeouts and WebSockets count as work too. If the \
              log has such a field, rename it to `status`."
         );
-        notes.note("no_status", message);
+        notes.add(NoteKind::NoStatus, message);
     }
 
     let speeds = unique(scenario.servers.iter().map(|group| group.speed.to_bits()));
@@ -214,7 +215,7 @@ fn check_extra_work(notes: &mut Notes, scenario: &Scenario, summary: &Summary) {
             "Trace {file}: if the log already includes the slowness of some servers, their `speed` counts \
              it twice. `--service-time` replaces the logged times."
         );
-        notes.warn("logged_speeds", message);
+        notes.add(NoteKind::LoggedSpeeds, message);
     }
 }
 

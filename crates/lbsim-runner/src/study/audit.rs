@@ -24,13 +24,14 @@ use super::prerequisites::{Cause, FileWarning, Prerequisites};
 
 /// The keys and tables whose computed defaults are not worth reporting to the user. These defaults
 /// say nothing about the user's system, or only depend on the length of the run.
-const INCIDENTAL_KEYS: [&str; 7] = [
+const INCIDENTAL_KEYS: [&str; 8] = [
     "duration",
     "warmup",
     "cooldown",
     "faults",
     "engine",
     "workload.arrivals",
+    "membership.seeds",
     POLICY,
 ];
 /// The keys that the measurement reads even if another setting turns them off.

@@ -338,6 +338,20 @@ impl Changes {
         overrides.any(|setting| overlap(&setting.key, key))
     }
 
+    /// Returns whether a command-line option has set `key`, rather than a file.
+    pub fn is_from_option(&self, key: &str) -> bool {
+        let options = self.iter().filter(|change| !change.arguments.is_empty());
+        options.flat_map(Change::overrides).any(|setting| {
+            // A policy's name selects the table that a file has for that policy, and sets no key in it.
+            if setting.key == POLICY {
+                has_leaf_within(setting, key)
+            } else {
+                let leaves = list_leaves(&setting.key, &setting.value);
+                leaves.iter().any(|(leaf, _)| overlap(leaf, key))
+            }
+        })
+    }
+
     /// Returns whether the labels of an axis give the values of `key`, because the axis sets that
     /// key. `axis_keys` holds the keys of all axes, including those of a sweep file that are not among
     /// these changes. Policies and faults never count, because their labels are shortened.

@@ -1,0 +1,193 @@
+//! The findings of a report, their kinds, and how much attention each kind needs.
+
+use serde::Serialize;
+
+/// A finding, and the points to which it applies.
+#[derive(Clone, Debug, Serialize)]
+pub struct Note {
+    /// The rule that found the note.
+    pub kind: NoteKind,
+    /// The [level](NoteKind::level) of `kind`.
+    pub level: Level,
+    /// What the finding means, and what to do about it.
+    pub message: String,
+    /// The indices of the points to which the finding applies, in ascending order.
+    pub points: Vec<usize>,
+    /// Set if the notes of this kind differ only in a magnitude, such as a suggested duration. They
+    /// then share one line, which shows the message with the highest value.
+    #[serde(skip)]
+    pub severity: Option<f64>,
+}
+
+/// How much attention a note needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    /// The answer may be wrong unless the reader acts. The message names the action.
+    Warning,
+    /// A fact that explains the results, and needs no action.
+    Note,
+    /// The note suggests what to run next to answer an open question.
+    Next,
+}
+
+/// Declares [`NoteKind`], with the [`Level`] of each kind beside its name.
+macro_rules! note_kinds {
+    ($($(#[$attribute:meta])* $kind:ident: $level:ident,)*) => {
+        /// The rule that found a [`Note`]. The JSON output names it in snake case, such as `too_short`.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+        #[serde(rename_all = "snake_case")]
+        pub enum NoteKind {
+            $($(#[$attribute])* $kind,)*
+        }
+
+        impl NoteKind {
+            /// Returns how much attention the notes of this kind need.
+            pub const fn level(self) -> Level {
+                match self {
+                    $(Self::$kind => Level::$level,)*
+                }
+            }
+        }
+    };
+}
+
+note_kinds! {
+    // Settings that have no effect
+    /// Another setting turns off a key that the user has set.
+    KeysNotRead: Warning,
+    /// `timeouts.cancel` does not apply to the timeout of a client.
+    TimeoutsNotCanceled: Warning,
+    /// The limit on ejections allows none.
+    NoEjection: Warning,
+    /// A subset is as large as the fleet.
+    SubsetHasAllServers: Warning,
+    /// A bound in `[expect]` names a policy that does not run.
+    BoundsNotChecked: Warning,
+    /// A fault falsifies heartbeats that a proxy does not use.
+    HeartbeatFaultIgnored: Warning,
+    /// A fault affects a path that carries no messages.
+    NetworkFaultIgnored: Warning,
+    /// A static list of servers lacks the added servers.
+    AddedServersUnused: Warning,
+    /// The policy ignores the weights of the servers.
+    WeightsIgnored: Warning,
+    /// A fault affects only servers that get no requests.
+    UnusedTarget: Warning,
+    /// The SLO limits the downtime, but no fault can cause any.
+    NoDowntime: Warning,
+    /// No run has a value for the first metric.
+    NoValue: Warning,
+    /// All values of a swept key give the same results.
+    AxisWithoutEffect: Warning,
+
+    // Settings that do not work together
+    /// Nothing replaces a monitor that is down.
+    MonitorsNotReplaced: Warning,
+    /// Gossip repeats what every load balancer already receives.
+    RedundantGossip: Warning,
+    /// Warm caches also hold the keys that move to them.
+    WarmCacheOverstated: Warning,
+    /// Each request of a client has a different key.
+    ClientsWithoutKeys: Warning,
+    /// The failure timeout can expire between two heartbeats.
+    ShortFailureTimeout: Warning,
+    /// A formula reads load reports that never arrive.
+    FormulaWithoutReports: Warning,
+    /// A policy reads load reports that never arrive.
+    NoLoadReports: Warning,
+    /// Two equal timeouts can expire in either order.
+    EqualTimeouts: Warning,
+
+    // Runs that miss a part of what they should measure
+    /// Some runs ended without a result.
+    FailedRuns: Warning,
+    /// A load balancer needs more cores than it has.
+    BalancerOverloaded: Warning,
+    /// The measurement starts before the policy uses its weights.
+    WarmupInBlackout: Warning,
+    /// A fault ends before the measurement starts.
+    FaultDuringWarmup: Warning,
+    /// The warm-up hides the requests that a fault meets in flight.
+    WarmupHidesFault: Warning,
+    /// The trace ends before the faults do.
+    FaultOutlastsTrace: Warning,
+    /// The run ends before the faults or the trace do.
+    RunEndsEarly: Warning,
+    /// The stated length of a trace is not its real length.
+    TraceLengthDiffers: Warning,
+    /// The trace ends before the stated duration.
+    TraceEndsEarly: Warning,
+    /// A shown metric depends on the length of the runs, which differs.
+    UnequalRuns: Warning,
+    /// Values that may grow come from runs of different lengths.
+    UnequalLowerBounds: Warning,
+    /// The runs are too short to decide an SLO or a bound in `[expect]`.
+    #[serde(rename = "too_short")]
+    TooShortToJudge: Warning,
+
+    // Logs that fail a check
+    /// The timestamps have no unit.
+    TimeUnitAssumed: Warning,
+    /// The durations have no unit.
+    DurationUnitAssumed: Warning,
+    /// The logged service times end long before the responses do.
+    StreamedResponses: Warning,
+    /// Some lines were not replayed.
+    SkippedLines: Warning,
+    /// The replay of the logged fleet has another latency than the log.
+    DiffersFromLog: Warning,
+    /// The log contradicts the stated number of workers.
+    TooFewWorkers: Warning,
+    /// The timestamps are too coarse to measure the queueing.
+    LoggedTimes: Warning,
+    /// The service times depend on the load.
+    Slowdown: Warning,
+    /// A server's `speed` may repeat what the log already includes.
+    LoggedSpeeds: Warning,
+
+    // Facts that explain the results
+    /// The runs are too short for their confidence intervals, but decide no SLO.
+    TooShort: Note,
+    /// The load reaches the capacity of the fleet.
+    AtCapacity: Note,
+    /// The queues already grow without the later faults.
+    OverloadedBaseline: Note,
+    /// The policy keeps some servers busy all the time.
+    ServerNeverIdle: Note,
+    /// The traffic of a zone reaches that zone's capacity.
+    ZoneOverloaded: Note,
+    /// The SLO is missed even without the fault.
+    MissedBeforeFault: Note,
+    /// The result of a search has no limit on its latency.
+    UnlimitedLatency: Note,
+    /// The detection times leave out the failures that were never detected.
+    UndetectedFailures: Note,
+    /// All ejections hit healthy servers.
+    HealthyEjections: Note,
+    /// Neither load balancers nor clients retry a timeout.
+    TimeoutsNotRetried: Note,
+    /// Clients retry a timeout, but load balancers do not.
+    OnlyClientsRetryTimeouts: Note,
+    /// lbsim does not ramp up a server's limit during a slow start, as HAProxy does.
+    LimitNotRamped: Note,
+    /// A log has no status field.
+    NoStatus: Note,
+    /// A trace was replayed once, so there is no confidence interval.
+    SingleReplay: Note,
+    /// A swept key changes only metrics that are not shown.
+    AxisChangesOtherMetrics: Note,
+
+    // What to run next
+    /// A longer run may show a recovery, or another outage.
+    NotRecovered: Next,
+    /// Another run may give a clear verdict.
+    Unclear: Next,
+}
+
+impl NoteKind {
+    /// Returns whether the notes of this kind only repeat a mark in the table, such as `~`.
+    pub const fn repeats_mark(self) -> bool {
+        matches!(self, Self::TooShort)
+    }
+}
