@@ -9,6 +9,18 @@ use sim_core::settings::suggest::{mentions, normalize, split_words};
 use super::terms::is_known_as;
 use super::{Example, FAULT_PATH, Fault, Key, Metric, Policy};
 
+/// The stems of the words, such as "consistency" and "staleness", by which users look for the
+/// [`VIEW_METRICS`].
+const VIEW_WORD_STEMS: [&str; 3] = ["consisten", "stale", "fresh"];
+/// The metrics that show how old and how different the views of the load balancers are.
+const VIEW_METRICS: [&str; 5] = [
+    "view_age_ms_p50",
+    "view_age_ms_p99",
+    "view_error_mean",
+    "view_divergence_mean",
+    "convergence_ms_p50",
+];
+
 /// An entry that `lbsim list TOPIC WORD` can search, such as a key or a policy.
 pub trait Searchable {
     /// Returns the name that users type.
@@ -99,22 +111,34 @@ impl Searchable for Policy {
     }
 }
 
-/// Implements [`Searchable`] for types with a `description` field. An argument such as `Metric.name`
-/// gives the type, and the field by which its entries are named.
-macro_rules! entries {
-    ($($type:ident.$name:ident),+) => {
-        $(impl Searchable for $type {
-            fn name(&self) -> &str {
-                self.$name
-            }
+impl Searchable for Example {
+    fn name(&self) -> &str {
+        self.name
+    }
 
-            fn description(&self) -> &str {
-                &self.description
-            }
-        })+
-    };
+    fn description(&self) -> &str {
+        &self.description
+    }
 }
-entries!(Example.name, Metric.name);
+
+impl Searchable for Metric {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn description(&self) -> &str {
+        self.description
+    }
+
+    fn meant_by(word: &str) -> Vec<&'static str> {
+        let word = normalize(word);
+        if VIEW_WORD_STEMS.iter().any(|stem| word.contains(stem)) {
+            VIEW_METRICS.to_vec()
+        } else {
+            Vec::new()
+        }
+    }
+}
 
 /// The entries that a search has found.
 pub struct Matches<T> {
@@ -238,6 +262,15 @@ mod tests {
             search(metrics(), "throughput").mentioning[0].name,
             "goodput_per_s"
         );
+    }
+
+    #[test]
+    fn consistency_and_staleness_find_the_metrics_of_the_views() {
+        for word in ["consistency", "inconsistent", "Stale", "staleness"] {
+            let matches = search(metrics(), word).named;
+            let names: Vec<_> = matches.iter().map(|metric| metric.name).collect();
+            assert_eq!(names, VIEW_METRICS, "{word}");
+        }
     }
 
     #[test]
