@@ -41,7 +41,6 @@ impl<'a> CellStyle<'a> {
 }
 
 /// Builds the columns of values for tables that share one legend.
-#[derive(Clone)]
 pub(super) struct CellFormatter<'a> {
     report: &'a Report,
     medium: Medium,

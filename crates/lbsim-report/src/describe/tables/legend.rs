@@ -17,7 +17,7 @@ pub const GROWING_LEGEND: &str = "> may grow in a longer run";
 pub(super) const INTERVAL_LEGEND: &str = "± 95% confidence interval";
 
 /// The meanings of the marks that some tables use, such as `~ runs too short`.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Legend(Vec<&'static str>);
 
 impl Legend {

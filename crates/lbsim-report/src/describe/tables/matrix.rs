@@ -19,7 +19,7 @@ use crate::format::table::{Column, Table};
 /// One table per metric.
 pub(super) struct Matrices {
     pub tables: Vec<Captioned>,
-    /// Whether all tables fit the width with their confidence intervals, and in one piece.
+    /// Whether all tables fit the width in one piece.
     pub has_room: bool,
 }
 
@@ -118,8 +118,8 @@ impl<'a> Builder<'a> {
                 summary,
             };
 
-            let (table, fits) = self.fit_matrix(&matrix, style);
-            has_room &= fits;
+            let table = self.fit_matrix(&matrix, style);
+            has_room &= table.width() <= self.width;
             let omitted: &[&Metric] = if is_first { &zero_metrics } else { &[] };
             tables.push(Captioned {
                 preface: self.write_preface(metric, omitted),
@@ -162,36 +162,16 @@ impl<'a> Builder<'a> {
         })
     }
 
-    /// Builds the table of `matrix` in the first layout that fits the width. Also returns whether the
-    /// table fits with its confidence intervals.
-    ///
-    /// The intervals are dropped only if the values themselves are too wide. If only the headers or the
-    /// summary columns are, the name of the axis moves above the headers, or else the table is split.
-    fn fit_matrix(&mut self, matrix: &Matrix<'_>, style: CellStyle<'_>) -> (Table, bool) {
-        let previous_formatter = self.formatter.clone();
+    /// Builds the table of `matrix`. If the table is too wide, the name of the axis moves above the
+    /// headers. A table that is still too wide is printed in pieces, and keeps its confidence intervals.
+    fn fit_matrix(&mut self, matrix: &Matrix<'_>, style: CellStyle<'_>) -> Table {
         if self.medium == Medium::Terminal {
             let table = self.build_matrix(matrix, style, AxisName::Inline);
             if table.width() <= self.width {
-                return (table, true);
+                return table;
             }
         }
-
-        let table = self.build_matrix(matrix, style, AxisName::Above);
-        if table.width_of_cells(matrix.summary.len()) <= self.width {
-            let fits = table.width() <= self.width;
-            return (table, fits);
-        }
-
-        // The legend must not explain the intervals that the table no longer has.
-        self.formatter = previous_formatter;
-        let without_spread = CellStyle {
-            has_spread: false,
-            ..style
-        };
-        (
-            self.build_matrix(matrix, without_spread, AxisName::Inline),
-            false,
-        )
+        self.build_matrix(matrix, style, AxisName::Above)
     }
 
     /// Returns the title of `matrix`: its metric, the unit of its cells, and any remarks.

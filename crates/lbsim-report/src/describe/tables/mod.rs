@@ -23,7 +23,7 @@ use crate::analysis::report::Report;
 /// metric with a column for each value of a swept parameter.
 ///
 /// The footnotes of the last table apply to all tables. If a table would be wider than `width`
-/// characters, it drops its less important columns, or as a last resort its confidence intervals.
+/// characters, it drops its less important columns, or as a last resort is printed in pieces.
 /// With `is_verbose`, the less important metrics get their own tables too.
 pub fn results(report: &Report, is_verbose: bool, width: usize) -> Vec<Captioned> {
     let build_list = || vec![list::build(report, Medium::Terminal, width)];
@@ -41,7 +41,7 @@ pub fn results(report: &Report, is_verbose: bool, width: usize) -> Vec<Captioned
         has_room,
     } = matrix::build(report, axis, &tabulated, Medium::Terminal, width);
     // Swept values that are names rather than numbers make wide column headers. For such values,
-    // fall back to one row per point if the confidence intervals do not fit, or if that layout is
+    // fall back to one row per point if the tables do not fit in one piece, or if that layout is
     // shorter than several per-metric tables.
     let is_longer = matrices.len() > 1 && is_list_shorter(report, &matrices);
     if axis.is_categorical() && (!has_room || is_longer) {

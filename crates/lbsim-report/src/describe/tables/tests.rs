@@ -29,36 +29,19 @@ fn print(csv: &str, id: MetricId, width: usize) -> String {
 /// The headers `POLICY` and `heartbeat interval=1s`, a cell such as `20 ± 13` and two gaps take
 /// 6 + 21 + 7 + 4 = 38 columns. The cells alone take 1 + 7 + 7 + 4 = 19 columns.
 #[test]
-fn only_wide_cells_cost_a_table_its_intervals() {
+fn a_table_keeps_its_intervals_at_any_width() {
     let csv = "heartbeat.interval,policy,view_age_ms_p50 \
                1s,a,19 1s,a,21 1s,b,29 1s,b,31 2s,a,19 2s,a,21 2s,b,29 2s,b,31";
-    for (width, has_intervals, is_name_inline) in [
-        (38, true, true),
-        (37, true, false),
-        (19, true, false),
-        (18, false, true),
-    ] {
+    for (width, is_name_inline) in [(38, true), (37, false), (18, false)] {
         let text = print(csv, MetricId::ViewAgeMsP50, width);
-        assert_eq!(text.contains("20 ± 13"), has_intervals, "{width}: {text}");
-        assert_eq!(
-            text.contains(INTERVAL_LEGEND),
-            has_intervals,
-            "{width}: {text}"
-        );
+        assert!(text.contains("20 ± 13"), "{width}: {text}");
+        assert!(text.contains(INTERVAL_LEGEND), "{width}: {text}");
         assert_eq!(
             text.contains("interval=1s"),
             is_name_inline,
             "{width}: {text}"
         );
     }
-}
-
-#[test]
-fn a_summary_column_does_not_cost_a_table_its_intervals() {
-    let csv = "x,policy,latency_ms_p99,success_rate \
-               1,a,19,1 1,a,21,1 1,b,29,1 1,b,31,1 2,a,19,1 2,a,21,1 2,b,29,0.999 2,b,31,0.999";
-    let text = print(csv, MetricId::LatencyMsP99, 29);
-    assert!(text.contains("20 ± 13") && text.contains("0.1%"), "{text}");
 }
 
 #[test]
