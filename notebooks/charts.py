@@ -523,6 +523,34 @@ def bars(data, value, by="policy", *, panel=None, template="{:.2%}", title="", w
     return with_signs_explained(alt.hconcat(*panels), texts)
 
 
+def dots(data, value, *, panel, template):
+    """Plots the column `value` on a logarithmic axis, with one dot per policy.
+
+    Use it instead of `bars` if the longest bar would make the others invisible.
+    Each value of the column `panel` gets a panel, and all panels have the same axis.
+    `template` formats the number beside each dot.
+    """
+    data = data.filter(pl.col(value) > 0)
+    if data.is_empty():
+        return Markdown(f"These results have no {title_of(value)} to plot.")
+
+    texts = pl.Series([format_value(point, value, template) for point in data.iter_rows(named=True)])
+    rows = data.select(name="policy", value=value, text=texts, panel=panel)
+    axis = Axis.fit(value, rows["value"], is_log=True, title=f"{title_of(value)}, logarithmic")
+    # The last dot leaves room for its number.
+    width = MAX_PANEL_WIDTH
+    axis.high = axis.value_at(width / (width - LETTER_WIDTH * texts.str.len_chars().max()))
+    color = alt.Color("name:N", scale=color_scale(rows["name"]), legend=None)
+
+    panels = []
+    for part in rows.partition_by("panel", maintain_order=True):
+        base = alt.Chart(part).encode(x=axis.encode(alt.X, "value"), y=encode_names())
+        circles = base.mark_circle(size=90, opacity=1).encode(color=color)
+        layers = circles + base.mark_text(align="left", dx=9).encode(text="text:N")
+        panels.append(layers.properties(width=width, height=ROW_HEIGHT * len(part), title=part["panel"][0]))
+    return with_signs_explained(alt.hconcat(*panels), texts)
+
+
 def boxes(data, value, by, axis):
     """Plots the distribution of the column `value` on an `Axis`, with one row per value of the column `by`.
 
