@@ -1,5 +1,6 @@
 //! Forecasts the real runs of busy fleets from their logs, and checks the documented errors of these forecasts.
 
+use lbsim_report::format::number::count;
 use lbsim_validation::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
 use lbsim_validation::cell_files::{locate, read_cells, read_rows};
 use rayon::prelude::*;
@@ -135,4 +136,13 @@ fn forecasts_from_busy_logs_are_as_accurate_as_documented() {
     let percent = 100.0 * TOLERANCE;
     let claim = format!("within {percent:.0}% in {agreeing} of {} runs", runs.len());
     assert_quoted(&claim, &[RECORD, SUMMARY]);
+
+    let is_in_readme = |real: &RealRun| real.fleet == "gunicorn-4-workers" && real.servers == 5;
+    let index = runs.iter().position(is_in_readme).expect("a run");
+    let [forecast, real] = [forecasts[index].p99_ms, runs[index].p99_ms].map(count);
+    let claim = format!("a p99 of {forecast} ms, and five real servers gave {real} ms");
+    assert!(
+        include_str!("../../../../README.md").contains(&claim),
+        "{claim}"
+    );
 }

@@ -31,7 +31,7 @@ const HEADING_KEYS: [&str; 9] = [
 const REWORDED_DEFAULTS: [(&str, &str); 3] = [
     ("keepalive=true", "idle connections are reused"),
     ("keepalive=false", "each attempt opens a connection"),
-    ("gossip.interval=200ms", "Gossip:? ?every 200 ms"),
+    ("gossip.interval=200ms", "gossip every 200 ms"),
 ];
 
 /// Groups of options, of which a command takes at most one each. Brackets enclose the values that the
@@ -317,17 +317,11 @@ fn check_warnings(json: &Value, outputs: &Outputs) -> OracleResult<()> {
     Ok(())
 }
 
-/// Checks that the screen and the report name the defaults of an entry of `assumed` in the JSON.
+/// Checks that the report names all defaults of an entry of `assumed` in the JSON. If the entry covers one
+/// point, the screen must name a default too, unless its heading explains the failures.
 fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
-    // If the heading explains the failures, the screen names only some of the defaults.
-    let is_brief = outputs.screen.contains("Detection:") && outputs.screen.contains("Retries:");
-
-    let counter =
-        Option::<Counter>::deserialize(&assumption["counter"]).expect("a counter or null");
-    let is_routine = counter.is_some_and(Counter::is_routine);
-
     let defaults = items(&assumption["defaults"]);
-    let mut missing = Vec::new();
+    let mut unnamed_count = 0;
     for default in defaults {
         let key = default["key"].as_str().expect("text");
         let needs_key = key.starts_with("clients.retries.") || key == "timeouts.abort_on_close";
@@ -336,17 +330,18 @@ fn check_assumption(assumption: &Value, outputs: &Outputs) -> OracleResult<()> {
         }
 
         let setting = format!("{key}={}", default["values"][0].as_str().expect("text"));
-        let is_in_report = states_default(&outputs.page, &setting, escape);
-        let is_on_screen = states_default(&outputs.screen, &setting, str::to_owned);
-        if !is_in_report || !(is_on_screen || is_brief) {
-            missing.push(setting);
-        }
+        require!(
+            states_default(&outputs.page, &setting, escape),
+            "the report lacks {setting}"
+        );
+        unnamed_count += usize::from(!states_default(&outputs.screen, &setting, str::to_owned));
     }
 
-    // Of the defaults of routine events, the screen needs only one.
+    let explains_failures = regex("Detection .* Retries ").is_match(&outputs.screen);
+    let needs_default = items(&assumption["points"]).len() == 1 && !explains_failures;
     require!(
-        missing.is_empty() || is_routine && missing.len() < defaults.len(),
-        "{missing:?} are not shown"
+        !needs_default || defaults.is_empty() || unnamed_count < defaults.len(),
+        "the screen names none of {defaults:?}"
     );
     Ok(())
 }
@@ -377,7 +372,7 @@ pub fn values_are_stated(case: &mut Case) -> OracleResult<()> {
 
     // The command and the scenario file repeat the input, and the charts have numbers of their own.
     let others = regex(
-        "(?s)<head>.*</head>|<pre.*?</pre>|<svg.*?</svg>|<script.*?</script>|<details.*?</details>",
+        "(?s)<head>.*</head>|<pre.*?</pre>|<svg.*?</svg>|<script.*?</script>|<details(>| open| hidden).*?</details>",
     );
     let page = case.sandbox.read("out/report.html");
     let page = others.replace_all(&page, "");

@@ -70,7 +70,7 @@ pub(super) fn label_matrix_rows(
     let mut columns = label_points(report, kept, &points, has_bound);
 
     if columns.is_empty() {
-        let names = once("all".to_owned()).chain(has_bound.then(|| style::dim(LOWER_BOUND)));
+        let names = once("any".to_owned()).chain(has_bound.then(|| style::dim(LOWER_BOUND)));
         let innermost = grid.rows.last().expect("a matrix has rows");
         columns.push(Column::text(name_column(report, innermost), names));
     }
