@@ -164,13 +164,7 @@ impl HealthMonitor {
 
         let was_ejected = detector.release(server);
         if was_ejected {
-            self.update_exclusion(
-                view,
-                server,
-                BlockReasons::EJECTED,
-                ServerHealth::Healthy,
-                step.now_ns(),
-            );
+            self.end_ejection(server, step.now_ns(), view);
         }
     }
 }

@@ -132,13 +132,7 @@ impl HealthMonitor {
         match detector.record_outcome(server, failure, sent_ns, at_ns, view) {
             Some(OutlierDecision::Suspected(action)) => self.penalize(server, action, at_ns, view),
             Some(OutlierDecision::Ejected) => self.eject(server, at_ns, view),
-            Some(OutlierDecision::Readmitted) => self.update_exclusion(
-                view,
-                server,
-                BlockReasons::EJECTED,
-                ServerHealth::Healthy,
-                at_ns,
-            ),
+            Some(OutlierDecision::Readmitted) => self.end_ejection(server, at_ns, view),
             None => return,
         }
         self.has_outlier_changes = true;
@@ -155,13 +149,7 @@ impl HealthMonitor {
 
         let sweep = detector.sweep(step.now_ns(), view);
         for server in sweep.readmitted {
-            self.update_exclusion(
-                view,
-                server,
-                BlockReasons::EJECTED,
-                ServerHealth::Healthy,
-                step.now_ns(),
-            );
+            self.end_ejection(server, step.now_ns(), view);
         }
         for server in sweep.ejected {
             self.eject(server, step.now_ns(), view);
@@ -182,6 +170,18 @@ impl HealthMonitor {
             reason = BlockReasons::CHECKS_FAILED;
         }
         self.update_exclusion(view, server, reason, ServerHealth::Unhealthy, at_ns);
+    }
+
+    /// Readmits a server that outlier detection has released, unless the server is also excluded for
+    /// another reason.
+    pub(super) fn end_ejection(
+        &mut self,
+        server: ServerId,
+        at_ns: Nanos,
+        view: &mut ViewEditor<'_>,
+    ) {
+        let reason = BlockReasons::EJECTED;
+        self.update_exclusion(view, server, reason, ServerHealth::Healthy, at_ns);
     }
 
     /// Applies an action of outlier detection to the health checks of a server, and ejects the
