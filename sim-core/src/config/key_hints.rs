@@ -7,8 +7,16 @@ use crate::settings::suggest::did_you_mean_one_of;
 use crate::util::format::unique;
 
 /// Keys that users try in a `[[faults]]` table, each as the end of its path, with what to write instead.
-const FAULT_HINTS: [(&str, &str); 8] = [
+const FAULT_HINTS: [(&str, &str); 10] = [
     (".duration", "the duration of a fault is `for`"),
+    (
+        ".hang",
+        "use the fault `crash`, as in crash = { servers = 1, mode = \"hang\" }",
+    ),
+    (
+        ".unreachable",
+        "use the fault `crash`, as in crash = { servers = 1, mode = \"unreachable\" }",
+    ),
     (
         ".partition",
         "use the fault `network`, as in network = { balancers = 1, remote.servers = 1 }; the second side is `remote`",
@@ -163,6 +171,7 @@ fn describe_matches(matches: &[Match]) -> String {
 mod tests {
     use super::*;
     use crate::config::Scenario;
+    use crate::config::short_forms::faults::SHORT_NAMES;
 
     const FLEET: &str = "workload.arrivals.poisson.rate = '50%'
         [[servers]]
@@ -248,6 +257,22 @@ mod tests {
         ] {
             assert_eq!(find_error("", Some(written)).fix, None, "{written}");
         }
+    }
+
+    #[test]
+    fn a_table_with_the_short_name_of_a_fault_leads_to_the_fault() {
+        for (name, expansion) in SHORT_NAMES {
+            let kind = expansion.split('(').next().expect("a kind");
+            let error = find_error(&format!("[[faults]]\n{name} = {{}}"), None);
+            let fix = error.fix.unwrap_or_default();
+            assert!(fix.contains(&format!("as in {kind} = {{")), "{name}: {fix}");
+        }
+    }
+
+    /// With one load balancer, the default of `gossip.fanout` is out of range too.
+    #[test]
+    fn a_wrong_key_of_gossip_causes_no_error_for_the_fanout() {
+        assert_eq!(find_error("", Some("gossip.peers")).key, "gossip.peers");
     }
 
     #[test]
