@@ -40,7 +40,7 @@ columns! {
     full_total: "attempts" = server.full;
     /// Attempts served successfully.
     completed_total: "attempts" = server.completed;
-    /// Admitted attempts that were lost in a crash.
+    /// Admitted attempts that were lost because the server crashed or hung.
     lost_total: "attempts" [Faults] = server.lost;
     /// Attempts that the server admitted and then shed.
     shed_total: "attempts" [Shedding] = server.shed;
@@ -78,7 +78,7 @@ columns! {
     timed_out: "requests" = node.measured.count(RequestOutcome::TimedOut);
     /// The load balancer's requests of the window that got an error response.
     error_responses: "requests" = node.measured.count(RequestOutcome::Failed);
-    /// The load balancer's requests of the window that were lost in a crash, or found no load balancer.
+    /// The load balancer's requests of the window that lost their connection, or found no load balancer.
     lost: "requests" = node.measured.count(RequestOutcome::Lost);
     /// The load balancer's requests of the window that were in flight at the end of the run.
     in_flight: "requests" = node.measured.count(RequestOutcome::InFlight);
@@ -142,7 +142,7 @@ columns! {
     timed_out: "requests" = bin.counts.count(RequestOutcome::TimedOut);
     /// Requests that got an error response in the interval.
     error_responses: "requests" = bin.counts.count(RequestOutcome::Failed);
-    /// Requests that were lost in a crash, or found no load balancer, in the interval.
+    /// Requests that lost their connection, or found no load balancer, in the interval.
     lost: "requests" = bin.counts.count(RequestOutcome::Lost);
     /// Attempts sent in the interval.
     dispatched: "attempts" = bin.dispatched;
