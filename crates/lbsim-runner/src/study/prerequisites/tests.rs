@@ -85,6 +85,22 @@ fn a_warning_names_the_setting_that_turns_a_key_off() {
     }
 }
 
+/// A policy with a capacity gate selects no full server, unless it selects by the responses to its probes.
+#[test]
+fn a_queue_per_server_needs_a_policy_that_can_select_a_full_server() {
+    let key = "on_no_server.queue.per_server";
+    for (policy, cause) in [
+        ("random", Some("policy.random.capacity_gate=true")),
+        ("prequal", None),
+    ] {
+        let audit = audit(
+            &format!("policy.{policy}.capacity_gate = true\n{key} = true"),
+            &[],
+        );
+        assert_eq!(find_cause(&audit, key).as_deref(), cause, "{policy}");
+    }
+}
+
 #[test]
 fn a_key_in_the_table_of_a_proxy_has_the_same_prerequisites() {
     let audit = audit("policy.grpc.health_checks.rise = 1", &[]);
