@@ -24,6 +24,8 @@ pub(super) struct PolicyTables<'a> {
     replacement: Option<&'a Override>,
     /// The names in the last value of `policy`.
     selected: Vec<&'a str>,
+    /// The names in `selected`. If an axis has selected them, also the names in its other values.
+    compared: Vec<&'a str>,
     /// The later overrides of the tables in `stated`, in order.
     edits: Vec<Edit>,
 }
@@ -52,6 +54,7 @@ impl<'a> PolicyTables<'a> {
             stated,
             replacement: None,
             selected: list_names(stated),
+            compared: list_names(stated),
             edits: Vec::new(),
         };
 
@@ -78,16 +81,20 @@ impl<'a> PolicyTables<'a> {
         }
 
         if let Some((change, setting)) = selection {
+            let values = change.values.iter();
+            tables.compared = values
+                .flat_map(|value| list_names(Some(value.value())))
+                .collect();
             tables.add_variant_settings(change, setting);
         }
         tables
     }
 
-    /// Adds the settings in each selected name such as `two_choices(choices=3)`, if `--set` or a sweep file
-    /// has selected it with `selection`. The name of a stated table is only a name.
+    /// Adds the settings in each compared name such as `two_choices(choices=3)`, if `--set` or a sweep file
+    /// has selected the policies with `selection`. The name of a stated table is only a name.
     fn add_variant_settings(&mut self, change: &Change, selection: &Override) {
         let mut edits = Vec::new();
-        for name in &self.selected {
+        for name in &self.compared {
             if change.option != SET || self.find_stated(name).is_some() {
                 continue;
             }
@@ -134,8 +141,8 @@ impl<'a> PolicyTables<'a> {
         sources.contains(&base)
     }
 
-    /// Returns whether `edit` changes an inherited table, but every policy that inherits the table sets
-    /// the same key itself.
+    /// Returns whether `edit` changes an inherited table, but no compared policy uses the new value,
+    /// because each one that inherits the table sets the same key itself.
     fn is_overridden_everywhere(&self, edit: &Edit) -> bool {
         let path = edit.path_in_table();
         let sets_key = |name: &str| {
@@ -144,11 +151,14 @@ impl<'a> PolicyTables<'a> {
             self.edits.iter().any(is_own)
                 || stated.is_some_and(|table| find(table, &path).is_some())
         };
+        let uses_value = |&name: &&str| {
+            name == edit.policy || self.inherits(name, &edit.policy) && !sets_key(name)
+        };
 
-        let heirs = self.selected.iter();
-        let mut heirs = heirs.filter(|name| self.inherits(name, &edit.policy));
         let is_single_value = !matches!(edit.setting.value.value, Value::Table(_));
-        is_single_value && self.is_only_inherited(&edit.setting) && heirs.all(|name| sets_key(name))
+        is_single_value
+            && self.is_only_inherited(&edit.setting)
+            && !self.compared.iter().any(uses_value)
     }
 
     /// Gives each policy of `document` its inherited table. All overrides must already be applied.
