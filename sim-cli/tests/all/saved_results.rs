@@ -53,10 +53,21 @@ fn a_new_scenario_names_its_trace_by_a_relative_path() {
 }
 
 #[test]
+fn shards_may_list_their_options_in_another_order() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.shard("0/2", "a --seed 9 --balancers 2");
+    sandbox.shard("1/2", "b --balancers 2 --seed 9");
+    sandbox.run_quietly("sweep a b");
+
+    sandbox.shard("1/2", "a --balancers 2 --seed 9");
+    sandbox.run_quietly("sweep a");
+}
+
+#[test]
 fn the_advice_on_missing_runs_names_shards_only_if_one_has_run() {
     let sandbox = Sandbox::new(SWEEP);
     sandbox.shard("0/2", "shard");
-    sandbox.assert_rejects("sweep shard", "run it again without --shard");
+    sandbox.assert_rejects("sweep shard", "run the other shards");
 
     // A command that fails leaves the directory as an interruption does.
     let (code, _, _) = sandbox.lbsim("sweep sweep.toml --via exit --out whole");

@@ -89,7 +89,7 @@ fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Result
         let (cause, help) = if directories.iter().any(is_shard) {
             (
                 "not all shards have finished",
-                "run it again without --shard",
+                "run the other shards, or repeat the command of a shard without --shard",
             )
         } else if is_finished(directories[0]) {
             (
