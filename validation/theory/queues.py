@@ -109,6 +109,10 @@ def list_service_distributions():
     for cv in 0.5, 1, 2:
         yield f"lognormal-cv={cv}", "lognormal", 1 + cv**2, (1 + cv**2) ** 3
 
+    # Each of the two phases contributes half of the mean.
+    cv = 2
+    yield f"hyperexponential-cv={cv}", "hyperexponential", 1 + cv**2, 3 * cv**2 * (1 + cv**2)
+
 
 def tabulate_mg1():
     """M/G/1: a FIFO server with one worker and any service times, by the formulas of Pollaczek and Khinchine."""

@@ -351,7 +351,7 @@ mod tests {
         let cases = cases(false, None);
         let mut names: Vec<&str> = cases.iter().map(|case| case.name.as_str()).collect();
         let targets: usize = cases.iter().map(|case| case.targets.len()).sum();
-        assert_eq!((cases.len(), targets), (571, 2_790));
+        assert_eq!((cases.len(), targets), (574, 2_808));
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), cases.len());
