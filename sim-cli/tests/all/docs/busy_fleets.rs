@@ -37,7 +37,7 @@ struct Forecast {
 }
 
 impl Forecast {
-    /// Replays the log as a user would, who states only the policy and the workers of the `fleet`.
+    /// Replays the log as a user would, with only the policy and the workers of the `fleet`.
     fn simulate(real: &RealRun, fleet: &toml::Value) -> Self {
         let policy = fleet["policy"].as_str().expect("a policy");
         let workers = match fleet["workers"].as_integer().expect("a number") {

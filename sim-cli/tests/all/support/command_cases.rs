@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::support::sandbox::{SMALL, SWEEP, Sandbox};
 
-/// The widest line that lbsim may print, in columns.
+/// The maximum width of the output, in columns.
 const MAX_WIDTH: usize = 100;
 /// Matches a line that quotes a file or a command and therefore must not be wrapped: a line of a
 /// diff, an excerpt in an error message, or a command line to copy.

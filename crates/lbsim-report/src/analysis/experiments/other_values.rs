@@ -22,7 +22,7 @@ use crate::analysis::assumptions::relevant_alternatives;
 /// it too high to show an effect.
 const LOWER_DIVISOR: u32 = 4;
 
-/// Lists the experiments that try another value for a key whose default is a guess about the
+/// Lists the experiments that try another value for a key whose default is an assumption about the
 /// user's system.
 ///
 /// A key is tried only if it could have mattered: a queue length, for example, only if a queue
