@@ -157,3 +157,27 @@ fn a_later_overload_does_not_count_as_stuck() {
     let is_stuck = "[6, 37.5].map(t => animation.sides[0].stuck[animation.frame(t)] > 10)";
     assert_eq!(page.run(is_stuck), json!([true, false]));
 }
+
+/// The load balancer notices the fault by 6 s, and its requests time out within 1 s. The other three servers then have
+/// 93% load, so their queues swing widely, but no request fails.
+#[test]
+#[ignore = "needs chromium"]
+fn the_queues_of_the_remaining_servers_do_not_count_as_stuck() {
+    for fault in ["hang(at=4s)", "partition(at=4s)"] {
+        let (_server, mut page) = open_paused(&format!(
+            "--servers 4 --rate 70% --balancers 1 --policy round_robin --heartbeat 500ms --duration 30s --timeout 1s --fault '{fault}'"
+        ));
+        let mut find_highest = |column: &str, [from_s, to_s]: [u32; 2]| {
+            let frames = format!("animation.frame({from_s}), animation.frame({to_s})");
+            let highest = page.run(&format!(
+                "Math.max(...animation.sides[0].{column}.slice({frames}))"
+            ));
+            highest.as_f64().expect("a number")
+        };
+
+        // The faulty server gets 140 requests per second, and each waits for 1 s.
+        let stuck = find_highest("stuck", [4, 8]);
+        assert!((120.0..175.0).contains(&stuck), "{fault}: {stuck}");
+        assert!(find_highest("error_rate", [10, 30]) <= 0.0, "{fault}");
+    }
+}

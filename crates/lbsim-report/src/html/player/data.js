@@ -1,7 +1,7 @@
 // Collects the frames of an animation, and computes the statistics that the player shows.
 'use strict';
 
-/** The number of requests in flight is roughly Poisson distributed. This many deviations are rare. */
+/** The number of requests in transit is roughly Poisson distributed. This many deviations are rare. */
 const SIGNIFICANT_DEVIATIONS = 3;
 /** The most crosses that rise from one node for the failed requests of one frame. */
 const MAX_FAILURE_MARKS = 8;
@@ -118,6 +118,9 @@ class AnimationData {
       event => swallowsRequests(event) && isActive(event, time_s),
     );
 
+    // With hedges or timeouts, servers can have more requests than clients wait for.
+    side.in_transit[i] = Math.max(0, side.in_flight[i] - side.held[i] - sumOf(open));
+
     const hanging = sumOf(open.filter((_, k) => state[k] === HANGING));
     // After the fault, a backlog with another cause must not count as stuck.
     const maxLost = isSwallowing ? Infinity : side.stuckAfterFault;
@@ -161,17 +164,18 @@ class AnimationData {
   }
 
   /**
-   * Returns how many more requests are in flight in frame `i` than before the first fault that
+   * Returns how many more requests are in transit in frame `i` than before the first fault that
    * swallows requests, or 0 if chance explains the difference. Such requests stay open after the
-   * fault has ended, and no server reports them.
+   * fault has ended, and no server reports them. Requests in a queue do not count, because the
+   * remaining servers get busier during a fault.
    */
-  lostBacklog({ in_flight }, i) {
+  lostBacklog({ in_transit }, i) {
     const fault = this.events.find(swallowsRequests);
     if (!fault || fault.from_s > i * this.step_s) return 0;
 
-    const before = fault.from_s ? in_flight[this.frame(fault.from_s)] : 0;
-    const growth = in_flight[i] - before;
-    return growth > SIGNIFICANT_DEVIATIONS * Math.sqrt(in_flight[i] + before) ? growth : 0;
+    const before = fault.from_s ? in_transit[this.frame(fault.from_s)] : 0;
+    const growth = in_transit[i] - before;
+    return growth > SIGNIFICANT_DEVIATIONS * Math.sqrt(in_transit[i] + before) ? growth : 0;
   }
 
   /** Returns the index of the latest loaded frame that has ended by `time_s`. */
@@ -235,6 +239,8 @@ function createSide(header, description, hue) {
     /** The open requests, and those of them that wait at load balancers. */
     in_flight: perFrame(),
     held: perFrame(),
+    /** The open requests that are neither at a server nor in the queue of a load balancer. */
+    in_transit: perFrame(),
     /** The open requests that wait in vain because of a hang or a partition. */
     stuck: perFrame(),
     /** The net growth of `stuck` during faults, up to the frame. */
