@@ -125,6 +125,8 @@ note_kinds! {
     /// The runs are too short to decide an SLO or a bound in `[expect]`.
     #[serde(rename = "too_short")]
     TooShortToJudge: Warning,
+    /// The SLO is met on a percentile of too few requests.
+    FewRequests: Warning,
 
     // Logs that fail a check
     /// The timestamps have no unit.

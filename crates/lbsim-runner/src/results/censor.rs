@@ -259,9 +259,8 @@ impl<'p> Censor<'p> {
             }
             Cutoff::ErrorRate => value < 1.0 && self.has_rising_error_rate(&runs, metric),
             Cutoff::SuccessRate => value > 0.0 && self.has_rising_error_rate(&runs, metric),
-            Cutoff::Downtime => {
-                Downtime::for_runs(&runs).is_some_and(|downtime| downtime.is_censored())
-            }
+            Cutoff::Downtime => Downtime::for_runs(&self.point.scenario, &runs)
+                .is_some_and(|downtime| downtime.is_censored()),
             Cutoff::Detection => runs.iter().any(|run| run.has_open_failure),
         }
     }
@@ -302,7 +301,8 @@ impl<'p> Censor<'p> {
     /// because of an overload or an incident.
     fn has_growing_error_count(&self, runs: &[&RunMetrics], metric: MetricRef<'_>) -> bool {
         let scenario = &self.point.scenario;
-        let do_continue = do_errors_continue(runs) || has_lasting_cause_of_errors(scenario, runs);
+        let do_continue =
+            do_errors_continue(scenario, runs) || has_lasting_cause_of_errors(scenario, runs);
         self.has_growing_errors() || do_continue && self.can_gain_errors(metric)
     }
 
@@ -330,7 +330,7 @@ impl<'p> Censor<'p> {
         let mean = |id: MetricId| self.mean_in_scope(id, id.into());
         is_of_whole_run
             && settles
-            && do_errors_continue(runs)
+            && do_errors_continue(&self.point.scenario, runs)
             && self.can_gain_errors(metric)
             && mean(MetricId::AfterwardErrorRate) > mean(MetricId::ErrorRate)
     }

@@ -29,6 +29,10 @@ const MIN_QUEUEING_UTILIZATION: f64 = 0.95;
 /// though workers are idle. In 30 random fleets, at most 48% of the requests waited if the connections
 /// were 85% busy, and at least 73% if they were full.
 const MAX_QUEUED_SHARE: f64 = 0.5;
+/// A percentile needs this many requests on each side of it, so a p99 needs 1,000 requests. The number of requests
+/// beyond a percentile is binomial, and ten is the usual minimum for the normal approximation that a symmetric
+/// confidence interval assumes.
+const MIN_REQUESTS_BEYOND_PERCENTILE: f64 = 10.0;
 
 /// A point of a sweep, with its runs. A point is one policy with one value for each axis, such as
 /// `round_robin` with 40 servers.
@@ -174,9 +178,32 @@ impl Point {
         sum / self.run_metrics().count() as f64
     }
 
-    /// Returns whether the runs are too short to give reliable confidence intervals.
+    /// Returns whether the runs are too short for their load to give reliable confidence intervals.
     pub fn too_short(&self) -> bool {
         self.suggested_duration_ns().is_some()
+    }
+
+    /// Returns whether the runs are [too short](Self::too_short), or have [too few requests](Self::has_few_requests)
+    /// for the p99 latency. The tables of results report this as `too_short`.
+    pub fn has_unreliable_p99(&self) -> bool {
+        self.too_short() || self.has_few_requests(MetricId::LatencyMsP99)
+    }
+
+    /// Returns whether `metric` is a percentile of a latency, and all runs together have too few requests to give it a
+    /// reliable confidence interval. The verdict on the SLO does not depend on this.
+    pub fn has_few_requests<'a>(&self, metric: impl Into<MetricRef<'a>>) -> bool {
+        let metric = metric.into();
+        let is_latency = metric.id.error_rate_of_latency().is_some();
+        let (Some(quantile), true) = (metric.id.quantile(), is_latency) else {
+            return false;
+        };
+        let Some(index) = MetricIndex::resolve(&self.scenario, metric) else {
+            return false;
+        };
+
+        let tail_share = quantile.min(1.0 - quantile);
+        let min_requests = (MIN_REQUESTS_BEYOND_PERCENTILE / tail_share).round() as u64;
+        (1..min_requests).contains(&index.count_samples(self.run_metrics()))
     }
 
     /// Returns a longer `duration` to try if the runs are too short, and otherwise `None`.
@@ -247,7 +274,7 @@ impl Point {
 
     /// Returns the downtimes of the runs, or `None` without an incident.
     pub fn downtime(&self) -> Option<Downtime> {
-        Downtime::for_runs(&self.run_metrics().collect::<Vec<_>>())
+        Downtime::for_runs(&self.scenario, &self.run_metrics().collect::<Vec<_>>())
     }
 
     /// Returns whether any run has an outage that may recur, because a server with a permanent fault is only ejected.

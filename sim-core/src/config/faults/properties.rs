@@ -94,6 +94,12 @@ impl Fault {
         (self.at_ns).saturating_add(self.length_ns().unwrap_or(Nanos::MAX))
     }
 
+    /// Returns whether the fault lasts forever only because its key `for` is not set.
+    pub const fn lacks_end(&self) -> bool {
+        let takes_for = !matches!(self.kind.effect().length, Length::Fixed(..));
+        takes_for && self.for_ns.is_none()
+    }
+
     /// Returns whether the fault leaves the system changed for the rest of any run.
     pub fn is_permanent(&self) -> bool {
         let effect = self.kind.effect();

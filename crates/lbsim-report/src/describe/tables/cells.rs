@@ -5,7 +5,7 @@ use lbsim_runner::results::slo::{self, SloVerdict};
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::Interval;
 
-use super::legend::{GROWING_LEGEND, INTERVAL_LEGEND, Legend};
+use super::legend::{GROWING_LEGEND, INTERVAL_LEGEND, Legend, NONE_SO_FAR_LEGEND};
 use crate::analysis::report::{Cell, Report, Row};
 use crate::describe::Medium;
 use crate::describe::page_column::with_bar;
@@ -147,6 +147,12 @@ impl<'a> CellFormatter<'a> {
                 "~ runs too short"
             };
             self.legend.add(meaning);
+        } else if row
+            .cell(style.metric)
+            .is_some_and(|cell| cell.is_marked_for_few_requests())
+        {
+            symbols.push('~');
+            self.legend.add("~ too few requests for this percentile");
         }
         symbols
     }
@@ -154,7 +160,12 @@ impl<'a> CellFormatter<'a> {
     /// Adds to the legend how to read `cell`, if its value is not a plain number.
     fn explain_notation(&mut self, cell: Cell) {
         if cell.estimate.is_lower_bound && cell.no_response.is_none() {
-            self.legend.add(GROWING_LEGEND);
+            let is_zero = cell.estimate.mean == 0.0;
+            self.legend.add(if is_zero {
+                NONE_SO_FAR_LEGEND
+            } else {
+                GROWING_LEGEND
+            });
         }
         if cell.is_upper_bound {
             self.legend.add("< still falling when the run ends");

@@ -156,6 +156,8 @@ impl<'a> Builder<'a> {
             let row = &report.rows[point];
             (
                 style.marks_short_runs && row.is_too_short(),
+                row.cell(style.metric)
+                    .is_some_and(|cell| cell.is_marked_for_few_requests()),
                 report.find_decided_verdict(point, style.metric),
                 has_summary.then(|| list_summarized_texts(row)),
             )

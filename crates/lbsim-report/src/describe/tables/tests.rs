@@ -1,10 +1,13 @@
 //! Tests the tables of a sweep with invented results, as the terminal prints them.
 
+use lbsim_runner::results::slo::SloVerdict;
 use sim_core::metrics::MetricId;
 
 use super::legend::INTERVAL_LEGEND;
 use super::*;
 use crate::analysis::comparison::fixtures::results_from_csv;
+use crate::analysis::test_points::{self, point, with_latencies};
+use crate::analyze;
 use crate::format::metrics::WITH_WARMUP;
 use crate::format::style;
 
@@ -75,5 +78,33 @@ fn a_count_of_the_whole_run_says_that_it_includes_the_warmup() {
             let text = print(&format!("x,policy,{} {runs}", id.name()), id, 100);
             assert_eq!(text.contains(WITH_WARMUP), id != MetricId::Errors, "{text}");
         }
+    }
+}
+
+#[test]
+fn a_percentile_of_too_few_requests_is_marked_but_keeps_its_verdict() {
+    for (requests, slo, is_marked, has_warning) in [
+        (999, "slo.p99 = '<= 1s'", true, true),
+        (999, "slo.error_rate = '<= 1%'", true, false),
+        (1_000, "slo.p99 = '<= 1s'", false, false),
+    ] {
+        let point = with_latencies(point(slo, &[(MetricId::ErrorRate, 0.0)]), requests);
+        assert_eq!(point.has_unreliable_p99(), is_marked);
+        let report = analyze(&test_points::results(vec![point]));
+        assert_eq!(report.rows[0].has_unreliable_p99(), is_marked);
+        assert_eq!(report.rows[0].slo.verdict, Some(SloVerdict::Met));
+
+        let Captioned {
+            table, footnotes, ..
+        } = results(&report, false, 100).remove(0);
+        assert_eq!(table.to_string().contains('~'), is_marked, "{table}");
+        assert_eq!(footnotes.concat().contains("~ too few requests"), is_marked);
+
+        let mut messages = report.notes.iter().map(|note| &note.message);
+        assert_eq!(
+            messages.any(|text| text.contains("too few requests")),
+            has_warning,
+            "{slo}"
+        );
     }
 }

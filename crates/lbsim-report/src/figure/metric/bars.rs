@@ -85,11 +85,7 @@ fn describe_bar(values: &MetricValues<'_>, row: &Row, sample: &Sample) -> String
     {
         text = format!("{text} ({errors})");
     }
-    if let Some(mark) = sample
-        .marks
-        .iter()
-        .find(|mark| matches!(mark, Mark::TooShort { .. }))
-    {
+    if let Some(mark) = sample.marks.iter().find(|mark| mark.is_unreliable()) {
         text = format!("{text} ({})", mark.meaning());
     }
     text

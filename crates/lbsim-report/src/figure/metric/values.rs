@@ -86,6 +86,8 @@ impl<'a> MetricValues<'a> {
         if row.is_too_short() && !INDEPENDENT_OF_QUEUES.contains(&self.metric.id) {
             let has_full_server = self.report.has_short_runs_with_full_server();
             sample.marks.push(Mark::TooShort { has_full_server });
+        } else if cell.is_marked_for_few_requests() {
+            sample.marks.push(Mark::FewRequests);
         }
         sample
     }

@@ -438,7 +438,7 @@ fn a_fault_that_ends_a_violation_does_not_excuse_it() {
         assert!(point.misses_slo_without_incident(), "{at} {more}");
         assert_eq!(result.verdict, Some(expected), "{at} {more}");
         assert_eq!(
-            result.already_missed.is_empty(),
+            result.decided_by_whole_run.is_empty(),
             expected == Met,
             "{at} {more}"
         );

@@ -329,7 +329,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         let verdict = point
             .verdict()
             .map_or_else(String::new, |verdict| verdict.to_string());
-        let too_short = point.too_short();
+        let too_short = point.has_unreliable_p99();
         let mut censor = Censor::new(point);
 
         for run in &point.runs {
@@ -405,7 +405,7 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             other.to_string(),
             point.policy.clone(),
             point.paired_runs(baseline).len().to_string(),
-            (point.too_short() || baseline.too_short()).to_string(),
+            (point.has_unreliable_p99() || baseline.has_unreliable_p99()).to_string(),
         ];
 
         for &metric in &metrics {
