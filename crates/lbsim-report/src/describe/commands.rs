@@ -26,6 +26,12 @@ pub fn describe(
         Intervention::Unset(_) | Intervention::Policy(_) => {
             return format!("the default of `{key}`");
         }
+        Intervention::Reset(value) => {
+            return format!(
+                "`{}` (the default)",
+                argument(&(key.clone(), value.clone()))
+            );
+        }
         Intervention::Set(value) => {
             return format!("`{}`", argument(&(key.clone(), value.clone())));
         }

@@ -81,10 +81,12 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
     // The table then also counts the good responses.
     let scenario = &report.rows[explanation.point].scenario;
     let is_closed_loop = scenario.closed_loops().flatten().next().is_some();
+    // With an incident, a share would depend on the length of the run, so count the requests.
+    let has_counts = report.rows[explanation.point].downtime.is_some();
     let mut header = vec![
         "THE SAME REQUESTS, WITH ONE CHANGE",
         "FAILED OR SLOW",
-        "ERRORS",
+        if has_counts { "ERRORS" } else { "ERROR RATE" },
         "P99 (ms)",
     ];
     if is_closed_loop {
@@ -96,8 +98,8 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
         let p99 = metrics::format_cell(MetricId::LatencyMsP99.metric(), score.p99_ms);
         let mut cells = vec![
             label,
-            percentage(score.bad_share()),
-            metrics::format_error_rate(score.error_rate, score.has_growing_errors),
+            estimate_bad_requests(score, has_counts).parts.mean,
+            format_errors(score, has_counts),
             p99.mean,
         ];
         if is_closed_loop {
@@ -136,9 +138,9 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
     }
 
     let scores = once(&explanation.original_score).chain(trials.iter().map(|trial| &trial.score));
-    let bad_shares = scores.map(Score::bad_share).map(share_with_bar).collect();
+    let bad_requests = scores.map(|score| estimate_bad_requests(score, has_counts));
     // Only the second column, `FAILED OR SLOW`, has bars.
-    table.with_estimates(vec![Vec::new(), bad_shares])
+    table.with_estimates(vec![Vec::new(), bad_requests.collect()])
 }
 
 /// Returns the trials that `layout` lists, sorted by their effect. Trials with the same effect stay
@@ -153,13 +155,40 @@ fn list_trials(explanation: &Explanation, layout: Layout) -> Vec<&Trial> {
     trials
 }
 
-fn share_with_bar(share: f64) -> Estimate {
+/// Says how long clients wait with the change of `trial`, which no column shows.
+fn describe_wait(trial: &Trial) -> String {
+    let change = describe(&trial.experiment);
+    let wait = number::millis(trial.score.longest_wait_ms);
+    format!("With {change}, clients wait for up to {wait}.")
+}
+
+/// Returns the cell of the column `FAILED OR SLOW`: the requests per run if `is_count`, and otherwise their share.
+fn estimate_bad_requests(score: &Score, is_count: bool) -> Estimate {
+    let (value, text) = if is_count {
+        (score.bad_requests, number::count(score.bad_requests))
+    } else {
+        (score.bad_share(), percentage(score.bad_share()))
+    };
     Estimate {
         bar: Some(Bar {
-            value: share,
+            value,
             ..Bar::default()
         }),
-        ..EstimateParts::from(percentage(share)).into()
+        ..EstimateParts::from(text).into()
+    }
+}
+
+/// Formats the errors per run if `is_count`, and otherwise the error rate.
+fn format_errors(score: &Score, is_count: bool) -> String {
+    if !is_count {
+        return metrics::format_error_rate(score.error_rate, score.has_growing_errors);
+    }
+    match score.errors {
+        Some(errors) if errors.is_lower_bound => {
+            metrics::format_estimate(MetricId::Errors.metric(), errors).mean
+        }
+        Some(errors) => number::count(errors.mean),
+        None => "-".to_owned(),
     }
 }
 
@@ -172,7 +201,7 @@ pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
         let gain = percentage(MIN_GAIN);
         facts.push(
             "Note",
-            format!("No single change clearly removes {gain} of them without more errors."),
+            format!("No single change clearly removes {gain} of them without more errors or longer waits."),
         );
     }
 
@@ -184,6 +213,11 @@ pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
         }
     };
     facts.push("Slow", definition);
+
+    let long_waits = trials
+        .iter()
+        .filter(|trial| trial.effect == Effect::LongerWaits);
+    facts = facts.rows("Long waits", long_waits.map(describe_wait));
 
     for (label, effect) in [(NO_CLEAR_GAIN, Effect::NoClearGain), (WORSE, Effect::Worse)] {
         let omitted = trials
@@ -217,7 +251,7 @@ fn name_effect(effect: Effect) -> String {
     match effect {
         Effect::Reference => REFERENCE.to_owned(),
         Effect::Helps => style::pass("Helps"),
-        Effect::MoreErrors | Effect::FewerErrors => MIXED.to_owned(),
+        Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits => MIXED.to_owned(),
         Effect::NoClearGain => NO_CLEAR_GAIN.to_owned(),
         Effect::Worse => style::fail(WORSE),
     }
@@ -227,7 +261,7 @@ fn name_effect(effect: Effect) -> String {
 const fn section(trial: &Trial) -> &'static str {
     match (trial.effect, trial.experiment.group) {
         (Effect::Reference, _) => REFERENCE,
-        (Effect::MoreErrors | Effect::FewerErrors, _) => MIXED,
+        (Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits, _) => MIXED,
         (Effect::NoClearGain, _) => "Others",
         (Effect::Worse, _) => WORSE,
         (Effect::Helps, Group::Settings) => "Settings",

@@ -2,7 +2,7 @@
 //! applies.
 
 use lbsim_runner::study::Assignment;
-use sim_core::config::{BALANCER_KEYS, is_in_tables};
+use sim_core::config::{BALANCER_KEYS, Scenario, is_in_tables};
 use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::overrides::UNSET;
 use sim_core::settings::prelude::{KeyDoc, Shape};
@@ -135,9 +135,52 @@ pub(super) fn make_default_explicit(
     Some(assignments)
 }
 
+/// Records the value that a removed setting has in the `changed` scenario, if `experiment` does not know that value
+/// from the documentation. A table has no single value to record.
+pub(super) fn name_default(experiment: &mut Experiment, changed: &Scenario) {
+    let is_unknown = match experiment.change {
+        Intervention::Unset(Some(default)) => default.contains(' '),
+        Intervention::Unset(None) => true,
+        _ => false,
+    };
+    if !is_unknown || experiment.group != Group::Settings {
+        return;
+    }
+
+    // The resolved scenario has the keys of a proxy at its top level, and those of a server group below an index.
+    let settings = changed.to_value();
+    let (removed_path, _) = &experiment.assignments[0];
+    let node = settings
+        .at(&experiment.key)
+        .or_else(|| settings.at(removed_path));
+    if let Some(node) = node
+        && node.entries().is_empty()
+    {
+        experiment.change = Intervention::Reset(node.value.clone());
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use crate::analysis::experiments::fixtures::{FLEET, experiments};
+    use crate::analysis::experiments::explain;
+    use crate::analysis::experiments::fixtures::{
+        FLEET, Recorder, experiments, plan_failing_point,
+    };
+    use crate::describe::commands::describe;
+
+    #[test]
+    fn a_default_that_depends_on_the_policy_is_named_with_its_value() {
+        let text = format!("{FLEET}timeouts.attempt = '7s'\npolicy.haproxy.capacity_gate = true");
+        let (document, point) = plan_failing_point(&text);
+        let explanation = explain(&[point], 0, &document, &Recorder::default()).expect("valid");
+
+        let trials = explanation.trials.iter();
+        let labels: Vec<_> = trials.map(|trial| describe(&trial.experiment)).collect();
+        for setting in ["timeouts.attempt=50s", "policy.haproxy.capacity_gate=false"] {
+            let expected = format!("`{setting}` (the default)");
+            assert!(labels.contains(&expected), "{labels:?}");
+        }
+    }
 
     #[test]
     fn no_experiment_changes_a_key_that_is_turned_off() {

@@ -30,6 +30,8 @@ pub enum Intervention {
     /// The key is removed, so that its default applies. The variant holds the documented default,
     /// or `None` if the default depends on the policy or the design.
     Unset(Option<&'static str>),
+    /// The key is removed, and the policy, the design or other keys give it this default.
+    Reset(Value),
     /// The key gets this value.
     Set(Value),
     /// The policy with this name replaces the original policy.
