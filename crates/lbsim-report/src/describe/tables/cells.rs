@@ -143,6 +143,8 @@ impl<'a> CellFormatter<'a> {
             symbols.push('~');
             let meaning = if self.report.has_short_runs_with_full_server() {
                 "~ depends on the length of the run"
+            } else if self.medium == Medium::Terminal && !self.report.is_judged() {
+                "~ runs too short (--verbose suggests a duration)"
             } else {
                 "~ runs too short"
             };
