@@ -155,7 +155,7 @@ note_kinds! {
     AtCapacity: Note,
     /// The queues already grow without the later faults.
     OverloadedBaseline: Note,
-    /// The policy keeps some servers busy all the time.
+    /// Some servers are busy all the time.
     ServerNeverIdle: Note,
     /// The traffic of a zone reaches that zone's capacity.
     ZoneOverloaded: Note,

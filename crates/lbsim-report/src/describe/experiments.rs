@@ -21,7 +21,7 @@ use crate::format::{command_lines, metrics, style};
 const GROUP_WIDTH: usize = 12;
 
 const REFERENCE: &str = "Reference";
-const MIXED: &str = "Mixed";
+const TRADE_OFF: &str = "Trade-off";
 const NO_CLEAR_GAIN: &str = "No clear gain";
 const WORSE: &str = "Worse";
 
@@ -165,7 +165,15 @@ fn describe_wait(trial: &Trial) -> String {
 /// Returns the cell of the column `FAILED OR SLOW`: the requests per run if `is_count`, and otherwise their share.
 fn estimate_bad_requests(score: &Score, is_count: bool) -> Estimate {
     let (value, text) = if is_count {
-        (score.bad_requests, number::count(score.bad_requests))
+        // These requests include the errors, and so grow with them.
+        let may_grow = score
+            .errors
+            .is_some_and(|errors| errors.is_lower_bound && errors.mean > 0.0);
+        let mark = if may_grow { "> " } else { "" };
+        (
+            score.bad_requests,
+            format!("{mark}{}", number::count(score.bad_requests)),
+        )
     } else {
         (score.bad_share(), percentage(score.bad_share()))
     };
@@ -206,13 +214,8 @@ pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
     }
 
     let threshold = number::millis(explanation.slow_ms);
-    let definition = match layout {
-        Layout::Brief | Layout::Verbose => format!("over {threshold}"),
-        Layout::Page | Layout::Folded => {
-            format!("A request counts as slow if it takes longer than {threshold}.")
-        }
-    };
-    facts.push("Slow", definition);
+    let definition = format!("a latency over {threshold}. The table covers the whole run.");
+    facts.push("Slow means", definition);
 
     let long_waits = trials
         .iter()
@@ -251,7 +254,7 @@ fn name_effect(effect: Effect) -> String {
     match effect {
         Effect::Reference => REFERENCE.to_owned(),
         Effect::Helps => style::pass("Helps"),
-        Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits => MIXED.to_owned(),
+        Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits => TRADE_OFF.to_owned(),
         Effect::NoClearGain => NO_CLEAR_GAIN.to_owned(),
         Effect::Worse => style::fail(WORSE),
     }
@@ -261,7 +264,7 @@ fn name_effect(effect: Effect) -> String {
 const fn section(trial: &Trial) -> &'static str {
     match (trial.effect, trial.experiment.group) {
         (Effect::Reference, _) => REFERENCE,
-        (Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits, _) => MIXED,
+        (Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits, _) => TRADE_OFF,
         (Effect::NoClearGain, _) => "Others",
         (Effect::Worse, _) => WORSE,
         (Effect::Helps, Group::Settings) => "Settings",

@@ -26,7 +26,9 @@ pub(super) fn explain_metric(metric: &Metric) -> Option<&'static str> {
         MetricId::DowntimeS => "time with many failed or slow requests",
         MetricId::ViewAgeMsP50 | MetricId::ViewAgeMsP99 => "age of the load balancers' server data",
         MetricId::ControlBytesPerS => "heartbeats, gossip and checks",
-        MetricId::AfterwardLatencyMsP99 | MetricId::AfterwardErrorRate => "at the end of the run",
+        MetricId::AfterwardLatencyMsP99 | MetricId::AfterwardErrorRate => {
+            "last third of the time after the fault"
+        }
         _ if metrics::includes_warmup(metric) => WITH_WARMUP,
         _ => return None,
     };

@@ -201,9 +201,20 @@ impl Point {
             return false;
         };
 
+        self.are_too_few(index.count_samples(self.run_metrics()), quantile)
+    }
+
+    /// Returns whether this number of `requests`, summed over all runs, is too low for their latency at `quantile`,
+    /// such as 0.99. Each replay of a log repeats its service times, so the requests of only one run count then.
+    pub fn are_too_few(&self, requests: u64, quantile: f64) -> bool {
+        let repeats = if self.scenario.workload.has_traced_service_times() {
+            self.run_metrics().count().max(1) as u64
+        } else {
+            1
+        };
         let tail_share = quantile.min(1.0 - quantile);
         let min_requests = (MIN_REQUESTS_BEYOND_PERCENTILE / tail_share).round() as u64;
-        (1..min_requests).contains(&index.count_samples(self.run_metrics()))
+        (1..min_requests * repeats).contains(&requests)
     }
 
     /// Returns a longer `duration` to try if the runs are too short, and otherwise `None`.

@@ -5,10 +5,8 @@ use std::fs;
 use lbsim_report::format::metrics::format_estimate;
 use lbsim_report::html::escape;
 use regex::Regex;
-use serde::Deserialize;
 use serde_json::Value;
 use sim_core::metrics::metric;
-use sim_core::settings::assumed::Counter;
 use sim_core::util::statistics::Interval;
 
 use super::case::{Case, Means, OracleResult, items, require, total};

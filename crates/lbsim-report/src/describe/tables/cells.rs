@@ -5,7 +5,9 @@ use lbsim_runner::results::slo::{self, SloVerdict};
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::Interval;
 
-use super::legend::{GROWING_LEGEND, INTERVAL_LEGEND, Legend, NONE_SO_FAR_LEGEND};
+use super::legend::{
+    FEW_REQUESTS_LEGEND, GROWING_LEGEND, INTERVAL_LEGEND, Legend, NONE_SO_FAR_LEGEND,
+};
 use crate::analysis::report::{Cell, Report, Row};
 use crate::describe::Medium;
 use crate::describe::page_column::with_bar;
@@ -141,22 +143,28 @@ impl<'a> CellFormatter<'a> {
         }
         if style.marks_short_runs && row.is_too_short() {
             symbols.push('~');
-            let meaning = if self.report.has_short_runs_with_full_server() {
-                "~ depends on the length of the run"
-            } else if self.medium == Medium::Terminal && !self.report.is_judged() {
-                "~ runs too short (--verbose suggests a duration)"
-            } else {
-                "~ runs too short"
-            };
-            self.legend.add(meaning);
+            self.legend.add(self.explain_short_runs());
         } else if row
             .cell(style.metric)
             .is_some_and(|cell| cell.is_marked_for_few_requests())
         {
             symbols.push('~');
-            self.legend.add("~ too few requests for this percentile");
+            self.legend.add(FEW_REQUESTS_LEGEND);
         }
         symbols
+    }
+
+    /// Returns the legend of the `~` on short runs. If the terminal omits their note, the legend points to that note.
+    fn explain_short_runs(&self) -> &'static str {
+        let mut notes = self.report.notes.iter();
+        let omits_note =
+            self.medium == Medium::Terminal && notes.any(|note| note.kind.repeats_mark());
+        match (self.report.has_short_runs_with_full_server(), omits_note) {
+            (true, true) => "~ depends on the length of the run (--verbose suggests a duration)",
+            (true, false) => "~ depends on the length of the run",
+            (false, true) => "~ runs too short (--verbose suggests a duration)",
+            (false, false) => "~ runs too short",
+        }
     }
 
     /// Adds to the legend how to read `cell`, if its value is not a plain number.

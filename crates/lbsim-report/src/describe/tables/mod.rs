@@ -14,7 +14,7 @@ mod row_summary;
 mod status;
 
 pub use self::details::{all_metrics, policies, request_classes};
-pub use self::legend::{GROWING_LEGEND, LOWER_BOUND, LOWER_BOUND_LEGEND};
+pub use self::legend::{FEW_REQUESTS_LEGEND, GROWING_LEGEND, LOWER_BOUND, LOWER_BOUND_LEGEND};
 use self::matrix::Matrices;
 use super::{Captioned, Medium};
 use crate::analysis::report::Report;

@@ -53,7 +53,7 @@ fn traffic_has_its_unit_in_the_title_and_equal_rows_are_printed_once() {
     let expected = [
         "control traffic in kB/s (the same for every policy)",
         "POLICY   x=1      2",
-        "all     14.4  2,160\n",
+        "any     14.4  2,160\n",
     ];
     assert_eq!(
         print(csv, MetricId::ControlBytesPerS, 100),
