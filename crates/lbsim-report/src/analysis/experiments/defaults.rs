@@ -162,11 +162,12 @@ pub(super) fn name_default(experiment: &mut Experiment, changed: &Scenario) {
 
 #[cfg(test)]
 mod tests {
-    use crate::analysis::experiments::explain;
+    use sim_core::settings::option_syntax::parse_value;
+
     use crate::analysis::experiments::fixtures::{
         FLEET, Recorder, experiments, plan_failing_point,
     };
-    use crate::describe::commands::describe;
+    use crate::analysis::experiments::{Intervention, explain};
 
     #[test]
     fn a_default_that_depends_on_the_policy_is_named_with_its_value() {
@@ -174,11 +175,16 @@ mod tests {
         let (document, point) = plan_failing_point(&text);
         let explanation = explain(&[point], 0, &document, &Recorder::default()).expect("valid");
 
-        let trials = explanation.trials.iter();
-        let labels: Vec<_> = trials.map(|trial| describe(&trial.experiment)).collect();
-        for setting in ["timeouts.attempt=50s", "policy.haproxy.capacity_gate=false"] {
-            let expected = format!("`{setting}` (the default)");
-            assert!(labels.contains(&expected), "{labels:?}");
+        for (key, default) in [
+            ("timeouts.attempt", "50s"),
+            ("policy.haproxy.capacity_gate", "false"),
+        ] {
+            let mut experiments = explanation.trials.iter().map(|trial| &trial.experiment);
+            let expected = Intervention::Reset(parse_value(default));
+            assert!(
+                experiments.any(|it| it.key == key && it.change == expected),
+                "{key}"
+            );
         }
     }
 
