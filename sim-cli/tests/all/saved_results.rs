@@ -53,14 +53,13 @@ fn a_new_scenario_names_its_trace_by_a_relative_path() {
 }
 
 #[test]
-fn shards_may_list_their_options_in_another_order() {
+fn a_shard_with_its_options_in_another_order_is_refused_for_that_reason() {
     let sandbox = Sandbox::new(SWEEP);
     sandbox.shard("0/2", "a --seed 9 --balancers 2");
-    sandbox.shard("1/2", "b --balancers 2 --seed 9");
-    sandbox.run_quietly("sweep a b");
-
-    sandbox.shard("1/2", "a --balancers 2 --seed 9");
-    sandbox.run_quietly("sweep a");
+    sandbox.assert_rejects(
+        "sweep sweep.toml --shard 1/2 --out a --balancers 2 --seed 9",
+        "the order of the options",
+    );
 }
 
 #[test]

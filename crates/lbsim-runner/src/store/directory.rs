@@ -228,7 +228,7 @@ fn find_conflict(saved: &Inputs, new: &Inputs, access: Access<'_>) -> Option<&'s
         return Some("contains the results of another file");
     }
     if access.is_shard() && !is_same_sweep(saved, new) {
-        return Some("contains the results of another sweep");
+        return Some("contains the results of another sweep (the order of the options counts too)");
     }
 
     let sweep_name = |inputs: &Inputs| files::parse_table(inputs.sweep.as_ref()?).remove("name");
@@ -239,11 +239,11 @@ fn find_conflict(saved: &Inputs, new: &Inputs, access: Access<'_>) -> Option<&'s
     }
 }
 
-/// Returns whether two commands have equivalent options and the same file. The file counts as the
+/// Returns whether two commands have the same options and the same file. The file counts as the
 /// same if either its path or its text is unchanged.
 fn is_same_sweep(a: &Inputs, b: &Inputs) -> bool {
     let is_same_text = a.sweep == b.sweep && a.scenario == b.scenario;
-    a.changes.is_equivalent_to(&b.changes) && (a.source == b.source || is_same_text)
+    a.changes == b.changes && (a.source == b.source || is_same_text)
 }
 
 #[cfg(test)]

@@ -87,16 +87,11 @@ pub fn forget_original_report(directory: &Path) -> Result<(), StoreError> {
 }
 
 /// Returns whether `manifest` records `inputs`. Ignores the path of the input file, which can differ
-/// between the machines that run the shards, and the order of the options unless it changes the sweep.
+/// between the machines that run the shards.
 pub(super) fn has_inputs(manifest: &Value, inputs: &Inputs) -> bool {
     let Some(mut saved) = manifest_inputs(manifest) else {
         return false;
     };
-    if !saved.changes.is_equivalent_to(&inputs.changes) {
-        return false;
-    }
-
-    saved.changes.clone_from(&inputs.changes);
     saved.source.clone_from(&inputs.source);
     saved == *inputs
 }

@@ -225,19 +225,6 @@ impl Change {
         earlier.is_axis || !is_removal
     }
 
-    /// Returns whether a sweep is the same whichever of this change and `other` comes first. The order of
-    /// two axes decides the order of the points, and `unset` can renumber the elements of a list.
-    fn can_swap_with(&self, other: &Self) -> bool {
-        let are_axes = self.is_axis && other.is_axis;
-        let has_unset = self.overrides().chain(other.overrides()).any(is_unset);
-        let is_set_by_other =
-            |key: &str| other.overrides().any(|setting| overlap(&setting.key, key));
-        let share_key = self
-            .overrides()
-            .any(|setting| is_set_by_other(&setting.key));
-        !are_axes && !has_unset && !share_key
-    }
-
     /// Returns whether this change is `--policy` or `--fault`. These options apply before any
     /// `--set` that adjusts a policy or a fault, whatever their order on the command line.
     fn is_policy_or_fault(&self) -> bool {
@@ -326,22 +313,6 @@ impl Changes {
     pub fn has_logged_servers(&self) -> bool {
         self.iter()
             .any(|change| change.option == TRACE && change.key == SERVER_COUNT)
-    }
-
-    /// Returns whether `other` has the same changes, in an order that gives the same sweep.
-    pub(crate) fn is_equivalent_to(&self, other: &Self) -> bool {
-        let mut unmatched: Vec<&Change> = other.iter().collect();
-        for change in self.iter() {
-            let Some(index) = unmatched.iter().position(|&other| other == change) else {
-                return false;
-            };
-            let skipped = &unmatched[..index];
-            if !skipped.iter().all(|other| change.can_swap_with(other)) {
-                return false;
-            }
-            unmatched.remove(index);
-        }
-        unmatched.is_empty()
     }
 
     /// Returns the changes in order.
@@ -437,37 +408,6 @@ mod tests {
         for key in ["b", "a.bc", "a.b.1", "a.b.0.d"] {
             assert!(!writes_key(&setting, key), "{key}");
         }
-    }
-
-    #[test]
-    fn changes_are_equivalent_unless_their_order_matters() {
-        let seed = set("seed", &["1"]);
-        let servers = set("servers.0.count", &["4", "8"]);
-        for (first, second, is_equivalent) in [
-            (&seed, &servers, true),
-            (&set("servers.N.backlog", &["1"]), &servers, true),
-            (&set("balancers.count", &["1", "2"]), &servers, false),
-            (&set("servers.N.count", &["2"]), &servers, false),
-            (
-                &set("faults.0", &[UNSET]),
-                &set("faults.1.at", &["1s"]),
-                false,
-            ),
-        ] {
-            let changes = Changes(vec![first.clone(), second.clone()]);
-            let swapped = Changes(vec![second.clone(), first.clone()]);
-            assert!(changes.is_equivalent_to(&changes), "{}", first.key);
-            assert_eq!(
-                changes.is_equivalent_to(&swapped),
-                is_equivalent,
-                "{}",
-                first.key
-            );
-        }
-
-        let one = Changes(vec![seed.clone()]);
-        let both = Changes(vec![seed, servers]);
-        assert!(!one.is_equivalent_to(&both) && !both.is_equivalent_to(&one));
     }
 
     #[test]
