@@ -79,3 +79,28 @@ fn both_checks_warn_if_the_queueing_stays_in_the_times() {
     let unused = "--set workload.arrivals.trace.workers=4 --service-time 10ms";
     sandbox.assert_rejects(&format!("run {REPLAY} {unused}"), "`workers` needs");
 }
+
+#[test]
+fn the_default_workers_get_a_warning_if_the_log_shows_fewer() {
+    let sandbox = Sandbox::with_files(&[]);
+    let log = locate("applications/busy/node-pool.log.gz");
+    fs::copy(log, sandbox.path("a.gz")).expect("copied");
+
+    let advice = "shows 2 workers per server, but the simulated servers have the default of 4";
+    let assumed = screen(&sandbox, &format!("run {REPLAY} --servers 3"));
+    assert_contains(&assumed, &["Warning", advice]);
+
+    let stated = format!("run {REPLAY} --servers 3 --concurrency 4");
+    assert!(!screen(&sandbox, &stated).contains(advice));
+}
+
+#[test]
+fn the_fleet_in_the_readme_needs_six_servers_to_survive_a_crash() {
+    let question = "--servers 5,6 --concurrency 4 --slo p99=1400ms --fault crash";
+    let command = format!("sweep {REPLAY} {question} --replications 5");
+    let text = screen(&sandbox_with_log(), &command);
+
+    assert_contains(&text, &["Smallest tested size that meets the SLO: 6."]);
+    let claim = "To survive `--fault crash`, the fleet needs six.";
+    assert_contains(include_str!("../../../README.md"), &[claim]);
+}

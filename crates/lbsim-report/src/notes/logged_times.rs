@@ -33,8 +33,9 @@ const MIN_MEASURED_SHARE: f64 = 0.9;
 /// The option that states the workers of the logged servers.
 const SET_WORKERS: &str = "`--set workload.arrivals.trace.workers=N`";
 
-/// Finds reasons to distrust the forecast of `point`, if its service times come from a log.
-pub(super) fn check(notes: &mut Notes, point: &Point) {
+/// Finds reasons to distrust the forecast of `point`, if its service times come from a log. With
+/// `assumes_workers`, the user has not stated the workers of the simulated servers.
+pub(super) fn check(notes: &mut Notes, point: &Point, assumes_workers: bool) {
     let Arrivals::Trace(trace) = &point.scenario.workload.arrivals else {
         return;
     };
@@ -45,7 +46,16 @@ pub(super) fn check(notes: &mut Notes, point: &Point) {
         return;
     };
 
-    if has_logged_fleet_and_traffic(&point.scenario, trace, summary) {
+    if assumes_workers && let Some(workers) = find_unsimulated_workers(&point.scenario, summary) {
+        let message = format!(
+            "The log {} shows {} per server, but the simulated servers have the default of {}. To simulate \
+             the logged servers, add `--concurrency {workers}`.",
+            summary.file,
+            pluralize(workers.into(), "worker"),
+            point.scenario.servers[0].concurrency
+        );
+        notes.add(NoteKind::DiffersFromLog, message);
+    } else if has_logged_fleet_and_traffic(&point.scenario, trace, summary) {
         compare_with_log(notes, point, summary, latency);
     }
     check_stated_workers(notes, summary);
@@ -55,7 +65,16 @@ pub(super) fn check(notes: &mut Notes, point: &Point) {
     }
 }
 
-/// Returns whether `scenario` has the servers and the traffic of its log, and no fault.
+/// Returns the workers per server in the log, if they are known and no server of `scenario` has that many.
+fn find_unsimulated_workers(scenario: &Scenario, summary: &Summary) -> Option<u32> {
+    let workers = summary.fleet.workers?;
+    let mut groups = scenario.servers.iter();
+    groups
+        .all(|group| group.concurrency != workers)
+        .then_some(workers)
+}
+
+/// Returns whether `scenario` has the servers and the traffic of its log.
 fn has_logged_fleet_and_traffic(
     scenario: &Scenario,
     trace: &TraceConfig,
@@ -70,38 +89,48 @@ fn has_logged_fleet_and_traffic(
         && is_unscaled
         && measured_ns >= MIN_MEASURED_SHARE * summary.length_ns as f64
         && scenario.requests.is_empty()
-        && scenario.faults.is_empty()
 }
 
-/// Warns if the mean or the p99 of `point` is far from the `logged` one.
+/// Warns if the latency of `point` is far from the `logged` one. With a fault, only the baseline can be
+/// compared, of which only the p99 is known.
 fn compare_with_log(notes: &mut Notes, point: &Point, summary: &Summary, logged: LoggedLatency) {
-    let (Some(mean), Some(p99)) = (
-        point.read(MetricId::LatencyMsMean),
-        point.read(MetricId::LatencyMsP99),
-    ) else {
-        return;
+    let (run, latencies) = if point.scenario.faults.is_empty() {
+        let mean = ("mean", MetricId::LatencyMsMean, logged.mean_ns);
+        let p99 = ("p99", MetricId::LatencyMsP99, logged.p99_ns);
+        ("replay", vec![mean, p99])
+    } else {
+        let p99 = ("p99", MetricId::BaselineLatencyMsP99, logged.p99_ns);
+        ("baseline", vec![p99])
     };
 
     let round_trip_ns = point.scenario.network.round_trip_ns();
-    let mean_deviation = measure_deviation(mean, logged.mean_ns, round_trip_ns);
-    let p99_deviation = measure_deviation(p99, logged.p99_ns, round_trip_ns);
-    let deviation = mean_deviation.abs().max(p99_deviation.abs());
-    if deviation <= MAX_DEVIATION {
+    let mut largest_deviation: f64 = 0.0;
+    let mut is_too_high = false;
+    let mut simulated_texts = Vec::new();
+    let mut logged_texts = Vec::new();
+    for (name, metric, logged_ns) in latencies {
+        let Some(simulated) = point.read(metric) else {
+            return;
+        };
+        let deviation = measure_deviation(simulated, logged_ns, round_trip_ns);
+        largest_deviation = largest_deviation.max(deviation.abs());
+        is_too_high |= deviation > MAX_DEVIATION;
+        simulated_texts.push(format!("a {name} of {}", format_reading(simulated)));
+        logged_texts.push(format_rounded_duration(logged_ns as f64));
+    }
+    if largest_deviation <= MAX_DEVIATION {
         return;
     }
 
-    let is_too_high = mean_deviation.max(p99_deviation) > MAX_DEVIATION;
     let message = format!(
-        "With the servers and the traffic of the log {}, the replay has a mean of {} and a p99 of {}, \
-         but the log has {} and {}. If this is your current setup, do not rely on the forecast. {}",
+        "With the servers and the traffic of the log {}, the {run} has {}, but the log has {}. If this is \
+         your current setup, do not rely on the forecast. {}",
         summary.file,
-        format_reading(mean),
-        format_reading(p99),
-        format_rounded_duration(logged.mean_ns as f64),
-        format_rounded_duration(logged.p99_ns as f64),
+        simulated_texts.join(" and "),
+        logged_texts.join(" and "),
         suggest_checks(&point.scenario, summary, is_too_high)
     );
-    notes.add(NoteKind::DiffersFromLog, message).severity = Some(deviation);
+    notes.add(NoteKind::DiffersFromLog, message).severity = Some(largest_deviation);
 }
 
 /// Returns by which fraction of `logged_ns` the `simulated` latency is higher, or lower if it is negative.
@@ -129,26 +158,23 @@ fn format_reading(latency_ms: Reading) -> String {
 
 /// Says what to check if the replay of `scenario` differs from its log.
 fn suggest_checks(scenario: &Scenario, summary: &Summary, is_too_high: bool) -> String {
-    let is_simulated = |workers| {
-        let mut groups = scenario.servers.iter();
-        groups.any(|group| group.concurrency == workers)
-    };
-    match summary.fleet.workers {
-        Some(workers) if !is_simulated(workers) => format!(
+    if let Some(workers) = find_unsimulated_workers(scenario, summary) {
+        return format!(
             "lbsim has subtracted the queueing for {} per server. To simulate such servers, use \
              `--concurrency {workers}`.",
             pluralize(workers.into(), "worker")
-        ),
-        _ if !is_too_high => {
-            "Check `--concurrency`, `--policy` and `--balancers`, and whether some \
-                              of your servers are slower than the others."
-                .to_owned()
-        }
-        None if summary.fleet.slowdown.is_some() => format!(
-            "Check `--concurrency`, `--policy` and `--balancers`. If the logged requests have waited for \
-             N workers per server, add {SET_WORKERS}."
-        ),
-        _ => "Check `--concurrency`, `--policy` and `--balancers`.".to_owned(),
+        );
+    }
+
+    let check = "Check `--concurrency`, `--policy` and `--balancers`";
+    if !is_too_high {
+        format!("{check}, and whether some of your servers are slower than the others.")
+    } else if summary.fleet.workers.is_none() && summary.fleet.slowdown.is_some() {
+        format!(
+            "{check}. If the logged requests have waited for N workers per server, add {SET_WORKERS}."
+        )
+    } else {
+        format!("{check}.")
     }
 }
 
@@ -227,7 +253,7 @@ mod tests {
     use lbsim_trace::LoggedFleet;
 
     use super::*;
-    use crate::analysis::test_points::point;
+    use crate::analysis::test_points::{Values, point};
 
     /// The fleet of the test points, with a mean latency of 100 ms and a p99 of 400 ms.
     const QUIET: LoggedFleet = LoggedFleet {
@@ -241,9 +267,23 @@ mod tests {
         slowdown: Some(0.0),
     };
 
-    /// Returns the warnings about a replay of a 100 s log of `fleet`, which gives this mean and p99. The
-    /// simulated round trip takes 1 ms.
+    /// Returns the warnings about a replay of a 100 s log of `fleet`, which gives this mean and p99.
     fn warn(fleet: LoggedFleet, changes: &str, [mean_ms, p99_ms]: [f64; 2]) -> Vec<String> {
+        let values = [
+            (MetricId::LatencyMsMean, mean_ms),
+            (MetricId::LatencyMsP99, p99_ms),
+        ];
+        list_warnings(&replay(fleet, changes, &values), false)
+    }
+
+    fn list_warnings(point: &Point, assumes_workers: bool) -> Vec<String> {
+        let mut notes = Notes::default();
+        check(&mut notes, point, assumes_workers);
+        notes.found.into_iter().map(|note| note.message).collect()
+    }
+
+    /// Returns a replay of a 100 s log of `fleet` on servers with 8 workers. The round trip takes 1 ms.
+    fn replay(fleet: LoggedFleet, changes: &str, values: Values<'_>) -> Point {
         let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../data/traces/access.log");
         let summary = traces().summarize(sample.as_ref(), &TraceConfig::default());
         let summary = Summary {
@@ -254,16 +294,53 @@ mod tests {
 
         let trace = "{ file = 'f', length = '100s', mean_service_time = '10ms' }";
         let changes = format!("workload.arrivals = {{ trace = {trace} }}\n{changes}");
-        let values = [
-            (MetricId::LatencyMsMean, mean_ms),
-            (MetricId::LatencyMsP99, p99_ms),
-        ];
-        let mut point = point(&changes, &values);
+        let mut point = point(&changes, values);
         Arc::make_mut(&mut point.study).trace_summary = Some(Arc::new(summary));
+        point
+    }
 
-        let mut notes = Notes::default();
-        check(&mut notes, &point);
-        notes.found.into_iter().map(|note| note.message).collect()
+    #[test]
+    fn the_default_workers_get_one_warning_if_the_log_shows_another_number() {
+        for (workers, assumes_workers, changes, warns) in [
+            (Some(2), true, "servers.0.count = 3", true),
+            (Some(2), true, "", true),
+            (Some(16), true, "servers.0.count = 3", true),
+            (Some(2), false, "servers.0.count = 3", false),
+            (Some(8), true, "servers.0.count = 3", false),
+            (None, true, "servers.0.count = 3", false),
+        ] {
+            let values = [
+                (MetricId::LatencyMsMean, 10.0),
+                (MetricId::LatencyMsP99, 40.0),
+            ];
+            let point = replay(LoggedFleet { workers, ..QUIET }, changes, &values);
+            let warnings = list_warnings(&point, assumes_workers);
+
+            assert_eq!(warnings.len(), usize::from(warns), "{workers:?} {changes}");
+            let advice = format!(
+                "default of 8. To simulate the logged servers, add `--concurrency {}`",
+                workers.unwrap_or(0)
+            );
+            assert_eq!(warnings.concat().contains(&advice), warns, "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn with_a_fault_the_baseline_is_compared_with_the_log() {
+        for (baseline_ms, warns) in [(300.1, false), (299.9, true), (500.9, false), (501.1, true)] {
+            let values = [
+                (MetricId::LatencyMsMean, 200.0),
+                (MetricId::LatencyMsP99, 800.0),
+                (MetricId::BaselineLatencyMsP99, baseline_ms),
+            ];
+            let point = replay(QUIET, "faults = [{ crash = {} }]", &values);
+
+            let message = list_warnings(&point, false).concat();
+            let expected =
+                format!("the baseline has a p99 of {baseline_ms:.0} ms, but the log has 400 ms.");
+            assert_eq!(message.is_empty(), !warns, "{message}");
+            assert_eq!(message.contains(&expected), warns, "{message}");
+        }
     }
 
     #[test]
