@@ -18,10 +18,11 @@ use crate::format::{command_lines, metrics, style};
 
 /// The width in characters of a group name such as `Settings` in the first column, including the
 /// gap after the name.
-const GROUP_WIDTH: usize = 12;
+const GROUP_WIDTH: usize = 14;
 
 const REFERENCE: &str = "Reference";
 const TRADE_OFF: &str = "Trade-off";
+const FEWER_ERRORS: &str = "Fewer errors";
 const NO_CLEAR_GAIN: &str = "No clear gain";
 const WORSE: &str = "Worse";
 
@@ -214,7 +215,8 @@ pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
     }
 
     let threshold = number::millis(explanation.slow_ms);
-    let definition = format!("a latency over {threshold}. The table covers the whole run.");
+    let definition =
+        format!("a latency over {threshold}. The table covers the whole run after the warm-up.");
     facts.push("Slow means", definition);
 
     let long_waits = trials
@@ -254,7 +256,8 @@ fn name_effect(effect: Effect) -> String {
     match effect {
         Effect::Reference => REFERENCE.to_owned(),
         Effect::Helps => style::pass("Helps"),
-        Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits => TRADE_OFF.to_owned(),
+        Effect::MoreErrors | Effect::LongerWaits => TRADE_OFF.to_owned(),
+        Effect::FewerErrors => FEWER_ERRORS.to_owned(),
         Effect::NoClearGain => NO_CLEAR_GAIN.to_owned(),
         Effect::Worse => style::fail(WORSE),
     }
@@ -264,7 +267,8 @@ fn name_effect(effect: Effect) -> String {
 const fn section(trial: &Trial) -> &'static str {
     match (trial.effect, trial.experiment.group) {
         (Effect::Reference, _) => REFERENCE,
-        (Effect::MoreErrors | Effect::FewerErrors | Effect::LongerWaits, _) => TRADE_OFF,
+        (Effect::MoreErrors | Effect::LongerWaits, _) => TRADE_OFF,
+        (Effect::FewerErrors, _) => FEWER_ERRORS,
         (Effect::NoClearGain, _) => "Others",
         (Effect::Worse, _) => WORSE,
         (Effect::Helps, Group::Settings) => "Settings",
