@@ -139,6 +139,8 @@ note_kinds! {
     SkippedLines: Warning,
     /// The replay of the logged fleet has another latency than the log.
     DiffersFromLog: Warning,
+    /// The simulated servers have the default number of workers, but the log shows another number.
+    DefaultWorkers: Warning,
     /// The log contradicts the stated number of workers.
     TooFewWorkers: Warning,
     /// The timestamps are too coarse to measure the queueing.

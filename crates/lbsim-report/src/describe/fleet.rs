@@ -196,7 +196,7 @@ pub(super) fn describe_servers(report: &Report, length: Length) -> Section {
     }
 
     let mut workers_text = count(groups().map(|group| group.concurrency), "worker");
-    if trace::assumes_workers(&report.inputs) {
+    if report.inputs.assumes_workers() {
         workers_text += " (assumed; see --concurrency)";
     }
 

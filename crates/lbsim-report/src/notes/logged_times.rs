@@ -54,7 +54,7 @@ pub(super) fn check(notes: &mut Notes, point: &Point, assumes_workers: bool) {
             pluralize(workers.into(), "worker"),
             point.scenario.servers[0].concurrency
         );
-        notes.add(NoteKind::DiffersFromLog, message);
+        notes.add(NoteKind::DefaultWorkers, message);
     } else if has_logged_fleet_and_traffic(&point.scenario, trace, summary) {
         compare_with_log(notes, point, summary, latency);
     }
