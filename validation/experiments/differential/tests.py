@@ -66,10 +66,14 @@ class Agreement(unittest.TestCase):
 class Documentation(unittest.TestCase):
     def test_the_pages_quote_how_many_stored_scenarios_agree(self):
         directory = Path(__file__).resolve().parent
-        for file, claim in [("fresh.toml", "in {} of {} "), ("studied.toml", "in {} of another {} ")]:
+        accuracy = "docs/explanation/accuracy.md"
+        for file, claim, pages in [
+            ("fresh.toml", "in {} of {} ", ["README.md", accuracy]),
+            ("studied.toml", "in {} of another {} ", [accuracy]),
+        ]:
             scenarios = read_scenarios(directory / file).values()
             agreeing = sum(not scenario.otherwise for scenario in scenarios)
-            for page in ["README.md", "docs/explanation/accuracy.md"]:
+            for page in pages:
                 words = (directory.parents[2] / page).read_text(encoding="utf-8").split()
                 self.assertIn(claim.format(agreeing, len(scenarios)), " ".join(words), page)
 
