@@ -30,7 +30,7 @@ enum Round {
     First = 1,
     /// Replaces results that did not pass in the first measurement.
     Repeat = 2,
-    /// Replaces results whose first miss was in the repeat.
+    /// Replaces results whose first miss was in the repeat, or whose repeat was still inconclusive.
     SecondRepeat = 3,
 }
 
@@ -58,7 +58,7 @@ impl ValidationSettings<'_> {
     pub fn run(&self, case: &Case) -> Vec<TargetResult> {
         let mut results = self.first_measurement(case);
         self.repeat_unless_passed(case, &mut results);
-        self.repeat_new_misses(case, &mut results);
+        self.repeat_undecided(case, &mut results);
         results
     }
 
@@ -66,9 +66,8 @@ impl ValidationSettings<'_> {
     /// for all of them. A target that would need more than the longest window is not repeated.
     fn repeat_unless_passed(&self, case: &Case, results: &mut [TargetResult]) {
         let first_window = results[0].window;
-        let max_repeat_window = MIN_REPEAT_FACTOR * self.max_window(case);
         // A case that is not scalable can exceed `max_window`. Without this floor, `clamp` would then panic.
-        let max_factor = (max_repeat_window / first_window).max(MIN_REPEAT_FACTOR);
+        let max_factor = (self.max_repeat_window(case) / first_window).max(MIN_REPEAT_FACTOR);
 
         let needed_factor = results
             .iter()
@@ -82,15 +81,24 @@ impl ValidationSettings<'_> {
         });
     }
 
-    /// Repeats the targets whose first miss was in the repeat, because a single miss can be chance.
-    fn repeat_new_misses(&self, case: &Case, results: &mut [TargetResult]) {
+    /// Repeats the targets that the repeat has left undecided, because both a single miss and a wide interval can be
+    /// chance. An interval that is too wide is measured again only if the longer window is within the limit.
+    fn repeat_undecided(&self, case: &Case, results: &mut [TargetResult]) {
         let longest_window = results
             .iter()
             .map(|result| result.window)
             .fold(0.0, f64::max);
         let window = longest_window * MIN_REPEAT_FACTOR;
+        let is_within_limit = window <= self.max_repeat_window(case);
 
-        self.measure_again(case, results, Round::SecondRepeat, window, is_new_miss);
+        self.measure_again(case, results, Round::SecondRepeat, window, |result| {
+            let is_undecided = match result.verdict {
+                Agreement::Miss => true,
+                Agreement::TooWide => is_within_limit,
+                Agreement::Pass | Agreement::NoValue => false,
+            };
+            is_undecided && result.round == Round::Repeat as u64 && result.first != Agreement::Miss
+        });
     }
 
     /// Measures all targets of a case once, after a pilot run.
@@ -121,6 +129,10 @@ impl ValidationSettings<'_> {
         let template = &case.template;
         (self.max_events / f64::from(REPLICATIONS) / template.events_per_service)
             .min(template.longest_window())
+    }
+
+    fn max_repeat_window(&self, case: &Case) -> f64 {
+        MIN_REPEAT_FACTOR * self.max_window(case)
     }
 
     /// Measures the case again and replaces the chosen results.
@@ -227,13 +239,6 @@ fn measure_targets(case: &Case, mut scenario: Scenario, replication: u32) -> Vec
         .collect()
 }
 
-/// Returns whether a target missed in the repeat, but not in the first measurement.
-fn is_new_miss(result: &TargetResult) -> bool {
-    result.round == Round::Repeat as u64
-        && result.first != Agreement::Miss
-        && result.verdict == Agreement::Miss
-}
-
 /// Returns the factor by which a repeat must be longer, or `None` if the target is not repeated.
 fn repeat_factor(result: &TargetResult, max_factor: f64) -> Option<f64> {
     match result.verdict {
@@ -323,26 +328,29 @@ mod tests {
     }
 
     #[test]
-    fn only_a_first_miss_in_the_repeat_is_repeated_again() {
+    fn a_first_miss_in_the_repeat_and_a_wide_interval_within_the_limit_are_repeated_again() {
         use Agreement::{Miss, Pass, TooWide};
-        let settings = ValidationSettings {
-            seed: 1,
-            max_events: 1e6,
-            measured_by: "test",
-        };
         let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
-        let repeated = settings.measure(&case, 10.0, Round::Repeat).swap_remove(0);
-        for (first, verdict, round_and_window) in [
-            (TooWide, Miss, (3, 40.0)),
-            (Miss, Miss, (2, 10.0)),
-            (TooWide, Pass, (2, 10.0)),
+        let events_per_window = f64::from(REPLICATIONS) * case.template.events_per_service;
+        // A first measurement may have a window of `max_window`, and a repeat four times that.
+        for (first, verdict, max_window, round_and_window) in [
+            (TooWide, Miss, 9.9, (3, 40.0)),
+            (Miss, Miss, 10.1, (2, 10.0)),
+            (TooWide, Pass, 10.1, (2, 10.0)),
+            (TooWide, TooWide, 10.1, (3, 40.0)),
+            (TooWide, TooWide, 9.9, (2, 10.0)),
         ] {
+            let settings = ValidationSettings {
+                seed: 1,
+                max_events: max_window * events_per_window,
+                measured_by: "test",
+            };
             let mut results = [TargetResult {
                 first,
                 verdict,
-                ..repeated.clone()
+                ..settings.measure(&case, 10.0, Round::Repeat).swap_remove(0)
             }];
-            settings.repeat_new_misses(&case, &mut results);
+            settings.repeat_undecided(&case, &mut results);
             assert_eq!((results[0].round, results[0].window), round_and_window);
         }
     }
