@@ -74,7 +74,7 @@ fn find_unsimulated_workers(scenario: &Scenario, summary: &Summary) -> Option<u3
         .then_some(workers)
 }
 
-/// Returns whether `scenario` has the servers and the traffic of its log.
+/// Returns whether `scenario` has the servers and the traffic of its log, and no fault changes them in its baseline.
 fn has_logged_fleet_and_traffic(
     scenario: &Scenario,
     trace: &TraceConfig,
@@ -89,6 +89,7 @@ fn has_logged_fleet_and_traffic(
         && is_unscaled
         && measured_ns >= MIN_MEASURED_SHARE * summary.length_ns as f64
         && scenario.requests.is_empty()
+        && !scenario.baseline_has_faults()
 }
 
 /// Warns if the latency of `point` is far from the `logged` one. With a fault, only the baseline can be
@@ -340,6 +341,21 @@ mod tests {
                 format!("the baseline has a p99 of {baseline_ms:.0} ms, but the log has 400 ms.");
             assert_eq!(message.is_empty(), !warns, "{message}");
             assert_eq!(message.contains(&expected), warns, "{message}");
+        }
+    }
+
+    #[test]
+    fn a_baseline_that_keeps_a_fault_is_not_compared_with_the_log() {
+        for (faults, warns) in [
+            ("{ crash = {} }", true),
+            ("{ at = '0s', crash = {} }", false),
+            ("{ at = '1s', add = {} }, { crash = {} }", false),
+        ] {
+            let values = [(MetricId::BaselineLatencyMsP99, 800.0)];
+            let point = replay(QUIET, &format!("faults = [{faults}]"), &values);
+
+            let warnings = list_warnings(&point, false);
+            assert_eq!(warnings.len(), usize::from(warns), "{faults}");
         }
     }
 
