@@ -170,11 +170,11 @@ fn estimate_bad_requests(score: &Score, is_count: bool) -> Estimate {
         let may_grow = score
             .errors
             .is_some_and(|errors| errors.is_lower_bound && errors.mean > 0.0);
-        let mark = if may_grow { "> " } else { "" };
-        (
-            score.bad_requests,
-            format!("{mark}{}", number::count(score.bad_requests)),
-        )
+        let mut text = number::count(score.bad_requests);
+        if may_grow {
+            text = number::lower_bound(score.bad_requests, &text);
+        }
+        (score.bad_requests, text)
     } else {
         (score.bad_share(), percentage(score.bad_share()))
     };

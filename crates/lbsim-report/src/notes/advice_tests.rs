@@ -44,6 +44,11 @@ fn point_with_recurring_outage(fault: &str, changes: &str, requests_afterward: u
     point
 }
 
+fn set_may_outage_recur(point: &mut Point, may_outage_recur: bool) {
+    let run = point.runs[0].outcome.as_mut().expect("a run");
+    run.may_outage_recur = may_outage_recur;
+}
+
 fn find_doubt_about(point: &Point, id: MetricId) -> Doubt {
     let mut limits = point.study.slo_limits().into_iter();
     let limit = limits.find(|limit| limit.is_on(id)).expect("a limit");
@@ -78,11 +83,7 @@ fn the_advice_to_end_a_fault_is_only_for_a_total_and_for_a_fault_that_can_end() 
 fn an_endless_fault_is_the_doubt_only_if_its_outage_may_recur_and_there_is_no_overload() {
     let slo = "slo.downtime = '<= 60s'";
     let mut point = point_with_recurring_outage("crash = {}", slo, 0);
-    point.runs[0]
-        .outcome
-        .as_mut()
-        .expect("a run")
-        .may_outage_recur = false;
+    set_may_outage_recur(&mut point, false);
     let not_recovered = Doubt::NotRecovered { duration_ns: None };
     assert_eq!(find_doubt_about(&point, MetricId::DowntimeS), not_recovered);
 
@@ -102,11 +103,7 @@ fn a_run_that_ends_early_leads_to_the_question_that_a_longer_run_answers() {
     ] {
         let changes = "duration = '20s'\nslo.downtime = '<= 60s'";
         let mut point = point_with_recurring_outage("crash = {}", changes, 0);
-        point.runs[0]
-            .outcome
-            .as_mut()
-            .expect("a run")
-            .may_outage_recur = may_outage_recur;
+        set_may_outage_recur(&mut point, may_outage_recur);
 
         let notes = analyze(&results(vec![point])).notes;
         let has_question = notes.iter().any(|note| note.message.ends_with(question));
