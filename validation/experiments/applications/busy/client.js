@@ -27,6 +27,9 @@ function connect(port, idle) {
     idle.push(socket);
     finishRequest();
   });
+  socket.on('end', () => {
+    throw new Error(`the proxy on port ${port} has closed a connection`);
+  });
   return socket;
 }
 

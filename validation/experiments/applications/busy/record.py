@@ -3,7 +3,8 @@
 
 Usage: record.py OUTPUT_DIRECTORY SECONDS FLEET:PHASE...
 
-The phases are `busy`, `more` and `grown`. See ../README.md. The stored runs took 58 seconds.
+The phases are `busy`, `more` and `grown`. See ../README.md. The stored runs took 58 seconds, and those of
+`ten-minutes` 600.
 Needs HAProxy, NGINX, Node.js, and the Python packages gunicorn and psycopg2. For a fleet with `lock_ms`, set
 DATABASE to the connection string of a PostgreSQL database that may get a table `accounts` during the run.
 """
@@ -46,7 +47,7 @@ defaults
   option httplog
   option dontlognull
   timeout connect 2s
-  timeout client 90s
+  timeout client 1h
   timeout server 30s
 frontend web
   bind {address}
@@ -59,6 +60,7 @@ NGINX = """daemon off; master_process off; pid nginx.pid;
 events {{ worker_connections 2000; }}
 http {{
   keepalive_requests 100000;
+  keepalive_timeout 1h;
   log_format timed '$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent "$http_referer" '
     '"$http_user_agent" rt=$request_time urt="$upstream_response_time" upstream="$upstream_addr" msec=$msec';
   access_log access.log timed;
