@@ -42,8 +42,9 @@ pub(super) struct Bar {
     /// The length of the bar, in the unit of the axis. If `None`, only `label` and `text` are
     /// drawn.
     pub value: Option<f64>,
-    /// Half the width of the confidence interval, in the unit of the axis. 0 draws no whiskers.
-    pub half_width: f64,
+    /// How far the confidence interval reaches below and above the value, in the unit of the axis. Zeros draw
+    /// no whiskers.
+    pub margins: [f64; 2],
     /// Whether the value is a real measurement. If not, the bar is pale. Examples are a lower bound
     /// such as `> 18`, and the latency of requests that timed out.
     pub is_final: bool,
@@ -133,7 +134,8 @@ impl BarChart {
                 self.to_x(value)
             );
             canvas.fill(&outline, bar.color, if bar.is_final { 0.85 } else { 0.3 });
-            let [low, high] = [-1.0, 1.0].map(|side| self.to_x(value + side * bar.half_width));
+            let [below, above] = bar.margins;
+            let [low, high] = [value - below, value + above].map(|end| self.to_x(end));
             if high - low >= 1.0 {
                 let whiskers = format!("M{low:.1} {y}H{high:.1}m0-4v8M{low:.1} {y}m0-4v8");
                 canvas.path(&whiskers, Stroke::solid(INK), 1.2);

@@ -277,6 +277,7 @@ fn check_metric_is_shown(name: &str, point: &Value, outputs: &Outputs) -> Oracle
     let estimate = Interval {
         mean,
         half_width,
+        shared_error: None,
         is_lower_bound: cell["censored"] == true,
     };
     let text = match cell["timeout"].as_bool() {

@@ -172,6 +172,7 @@ impl PooledQuantile {
         Interval {
             mean: self.value,
             half_width,
+            shared_error: None,
             is_lower_bound: false,
         }
     }

@@ -6,7 +6,8 @@ use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::Interval;
 
 use super::legend::{
-    FEW_REQUESTS_LEGEND, GROWING_LEGEND, INTERVAL_LEGEND, Legend, NONE_SO_FAR_LEGEND,
+    FEW_REQUESTS_LEGEND, GROWING_LEGEND, INTERVAL_ENDS_LEGEND, INTERVAL_LEGEND, Legend,
+    NONE_SO_FAR_LEGEND,
 };
 use crate::analysis::report::{Cell, Report, Row};
 use crate::describe::Medium;
@@ -82,6 +83,7 @@ impl<'a> CellFormatter<'a> {
             let bound = Interval {
                 mean,
                 half_width: None,
+                shared_error: None,
                 is_lower_bound: false,
             };
             cells.push(Estimate {
@@ -120,6 +122,11 @@ impl<'a> CellFormatter<'a> {
         }
         if estimate.half_width.is_some() {
             self.legend.add(INTERVAL_LEGEND);
+        }
+        if estimate.remark.is_some()
+            && cell.is_some_and(|cell| cell.estimate.shared_error.is_some())
+        {
+            self.legend.add(INTERVAL_ENDS_LEGEND);
         }
         if is_downtime
             && let Some(downtime) = &row.downtime

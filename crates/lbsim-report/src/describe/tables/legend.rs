@@ -19,6 +19,8 @@ pub(super) const NONE_SO_FAR_LEGEND: &str = "≥ 0: none yet, but may grow in a 
 pub const FEW_REQUESTS_LEGEND: &str = "~ too few requests for this percentile";
 /// The legend text for a value that is followed by its confidence interval.
 pub(super) const INTERVAL_LEGEND: &str = "± 95% confidence interval";
+/// The legend text for a percentile of a replayed log, which is followed by the ends of its confidence interval.
+pub(super) const INTERVAL_ENDS_LEGEND: &str = "percentile: estimate (95% confidence interval)";
 
 /// The meanings of the marks that some tables use, such as `~ runs too short`.
 #[derive(Default)]

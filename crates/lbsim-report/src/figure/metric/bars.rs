@@ -31,7 +31,7 @@ pub(super) fn build(values: &MetricValues<'_>) -> BarChart {
                 label: labels::value(report, within, within.value_of(point)),
                 color: overlay.stroke(point).color,
                 value: sample.y,
-                half_width: sample.half_width,
+                margins: sample.margins,
                 is_final: row.cell(values.metric).is_none_or(|cell| cell.is_final()),
                 text: describe_bar(values, row, &sample),
             });
@@ -62,7 +62,7 @@ fn bar_scale(values: &MetricValues<'_>) -> Scale {
         .samples()
         .filter(|sample| !sample.marks.contains(&Mark::Growing));
     let ends = measured
-        .filter_map(|sample| Some(sample.y? + sample.half_width))
+        .filter_map(|sample| Some(sample.y? + sample.margins[1]))
         .chain(values.limit);
     if let Some(end) = ends.reduce(f64::max).filter(|end| *end > 0.0) {
         top = top.min(MAX_GROWING_BAR * end);

@@ -77,8 +77,9 @@ impl<'a> MetricValues<'a> {
             sample.marks.push(Mark::Timeout);
         } else if cell.estimate.is_lower_bound {
             sample.marks.push(Mark::Growing);
-        } else {
-            sample.half_width = self.factor * cell.estimate.half_width.unwrap_or(0.0);
+        } else if let Some((low, high)) = cell.estimate.low().zip(cell.estimate.high()) {
+            let mean = cell.estimate.mean;
+            sample.margins = [mean - low, high - mean].map(|margin| self.factor * margin);
         }
         if have_most_failed || self.metric.id.is_latency() && row.exceeds_error_limit {
             sample.marks.push(Mark::Errors);
@@ -112,8 +113,8 @@ impl<'a> MetricValues<'a> {
         let mut top = high;
         for sample in self.samples() {
             if let Some(y) = sample.y {
-                bottom = bottom.min(y - sample.half_width);
-                top = top.max(y + sample.half_width);
+                bottom = bottom.min(y - sample.margins[0]);
+                top = top.max(y + sample.margins[1]);
             }
         }
         if self.metric.is_fraction() {
@@ -130,7 +131,7 @@ impl<'a> MetricValues<'a> {
     /// Returns the sentences that explain the chart.
     pub(super) fn notes(&self, has_lines: bool) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.samples().any(|sample| sample.half_width > 0.0) {
+        if self.samples().any(|sample| sample.has_interval()) {
             let shapes = if has_lines { "Bands" } else { "Whiskers" };
             notes.push(format!("{shapes} are 95% confidence intervals."));
         }

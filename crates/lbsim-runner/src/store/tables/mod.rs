@@ -378,6 +378,7 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
         let censor = Censor::new(point);
         for (quantile, mut estimate) in QUANTILES.iter().zip(estimates) {
             let metric = MetricId::LatencyMsAt(Percentile::from_quantile(*quantile));
+            estimate.shared_error = point.estimate_log_error(*quantile);
             estimate.is_lower_bound = censor.read(metric, estimate).is_censored();
             let mut cells = vec![point.policy.clone(), quantile.to_string()];
             cells.extend(estimate_cells(Some(estimate), false));
@@ -597,6 +598,7 @@ mod tests {
         let estimate = Interval {
             mean: 0.5,
             half_width: Some(1.0),
+            shared_error: None,
             is_lower_bound: false,
         };
         assert_eq!(estimate_cells(Some(estimate), true), ["0.5", "0.0", "1.0"]);
