@@ -3,6 +3,7 @@
 use lbsim_runner::plan::identity::ENGINE;
 use serde_json::{Value, json};
 
+use crate::busy_logs::{CALM_LOG, sandbox_with};
 use crate::support::journal::forge;
 use crate::support::sandbox::{SILENT, SWEEP, Sandbox, assert_contains, run};
 
@@ -134,4 +135,17 @@ fn combining_shards_reports_the_runs_of_another_engine() {
     let combine = || run(&mut sandbox.command("sweep sweep.toml --quiet --out out"));
     assert_contains(&combine().2, &[expected, ENGINE]);
     assert_eq!(combine(), SILENT);
+}
+
+#[test]
+fn a_worker_also_replays_the_log_on_the_logged_servers() {
+    let sandbox = sandbox_with(CALM_LOG);
+    let script = "\"$LBSIM\" work";
+    let options = "--trace a.gz --servers 30,40 --concurrency 1 --policy random --replications 1";
+    let mut command = sandbox.command(&format!("sweep {options} --out out"));
+    command.env("LBSIM", env!("CARGO_BIN_EXE_lbsim"));
+
+    let (code, stdout, stderr) = run(command.args(["--via", script]));
+    assert_eq!((code, sandbox.journal("out").len()), (0, 3), "{stderr}");
+    assert_contains(&stdout, &["With the servers and the traffic of the log"]);
 }

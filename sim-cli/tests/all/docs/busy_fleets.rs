@@ -17,6 +17,9 @@ const AMPLE_WORKERS: i64 = 10_000;
 /// The warnings about the logged times.
 const LOG_WARNINGS: [&str; 3] = ["differs_from_log", "slowdown", "logged_times"];
 
+/// The fleet that ran for ten minutes, and whose log is the README's example.
+const LONG_FLEET: &str = "ten-minutes";
+
 /// A row of `measured.csv`.
 #[derive(Deserialize)]
 struct RealRun {
@@ -137,7 +140,7 @@ fn forecasts_from_busy_logs_are_as_accurate_as_documented() {
     let claim = format!("within {percent:.0}% in {agreeing} of {} runs", runs.len());
     assert_quoted(&claim, &[RECORD, SUMMARY]);
 
-    let is_in_readme = |real: &RealRun| real.fleet == "gunicorn-4-workers" && real.servers == 5;
+    let is_in_readme = |real: &RealRun| real.fleet == LONG_FLEET && real.servers == 5;
     let index = runs.iter().position(is_in_readme).expect("a run");
     let [forecast, real] = [forecasts[index].p99_ms, runs[index].p99_ms].map(count);
     let claim = format!("a p99 of {forecast} ms, and five real servers gave {real} ms");
@@ -145,4 +148,42 @@ fn forecasts_from_busy_logs_are_as_accurate_as_documented() {
         include_str!("../../../../README.md").contains(&claim),
         "{claim}"
     );
+}
+
+/// Replays one `minute` of the log of [`LONG_FLEET`] with the servers of `real`, and returns the ends of the
+/// confidence interval of the p99, in ms.
+fn replay_minute(real: &RealRun, minute: u32) -> [f64; 2] {
+    let command = format!(
+        "run --trace {LONG_FLEET}.log.gz --set workload.arrivals.trace.window={minute}m..{}m --servers {} \
+         --policy haproxy_roundrobin --balancers 1 --json",
+        minute + 1,
+        real.servers
+    );
+    let (code, stdout, stderr) = lbsim(locate("applications/busy"), &command);
+    assert_eq!(code, 0, "{command}: {stdout}{stderr}");
+
+    let result: Value = serde_json::from_str(&stdout).expect("JSON");
+    let p99 = &result["points"][0]["metrics"]["latency_ms_p99"];
+    ["ci_low", "ci_high"].map(|field| p99[field].as_f64().expect("a number"))
+}
+
+#[test]
+fn the_interval_of_one_minute_covers_the_whole_run_as_often_as_documented() {
+    let mut runs: Vec<RealRun> = read_rows("applications/busy/measured.csv");
+    runs.retain(|real| real.fleet == LONG_FLEET);
+
+    let mut covered = Vec::new();
+    for real in &runs {
+        let minutes = (0..10)
+            .into_par_iter()
+            .map(|minute| replay_minute(real, minute));
+        let covers = |[low, high]: &[f64; 2]| (*low..=*high).contains(&real.p99_ms);
+        covered.push(minutes.filter(covers).count());
+    }
+
+    let claim = format!(
+        "in {} of 10 minutes, and with one more server in {} of 10",
+        covered[0], covered[1]
+    );
+    assert_quoted(&claim, &[SUMMARY]);
 }

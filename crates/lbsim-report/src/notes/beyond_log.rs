@@ -1,0 +1,221 @@
+//! The rules for a forecast that depends on something that its log does not show: the limit of the servers, or the
+//! effect of more traffic.
+
+use lbsim_runner::results::Point;
+use lbsim_runner::study::DefaultWorkers;
+use lbsim_trace::Summary;
+use sim_core::config::{Arrivals, FaultKind, Scenario, TraceConfig};
+use sim_core::util::time::Nanos;
+
+use super::Notes;
+use crate::analysis::report::NoteKind;
+use crate::format::number::{count, pluralize};
+
+/// Traffic up to this multiple of the logged traffic gets no note, because the traffic within one log varies by more.
+const MAX_TRAFFIC_FACTOR: f64 = 1.1;
+
+/// A load that exceeds the logged load by this fraction differs from it only by rounding.
+const ROUNDING_ERROR: f64 = 1e-9;
+
+/// Names what the forecast of `point` assumes beyond its log, if it replays a log.
+pub(super) fn check(notes: &mut Notes, point: &Point) {
+    if let Arrivals::Trace(trace) = &point.scenario.workload.arrivals
+        && let Some(log) = &point.study.trace_summary
+    {
+        check_workers(notes, point, trace, log);
+        check_traffic(notes, trace, log);
+    }
+}
+
+/// Warns if the forecast depends on workers that the user has not stated, and that the log does not show. With
+/// stated workers, notes that the log does not show whether the servers can use them.
+fn check_workers(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Summary) {
+    const STATE_WORKERS: &str = "State your workers with `--concurrency`.";
+
+    let file = &log.file;
+    let is_busier = log
+        .fleet
+        .servers
+        .is_none_or(|servers| may_be_busier(&point.scenario, trace, servers));
+    match point.study.default_workers {
+        Some(DefaultWorkers::Assumed(workers)) => {
+            let message = format!(
+                "lbsim cannot take the workers from {file}, so the result assumes {} per server. {STATE_WORKERS}",
+                pluralize(workers.into(), "worker")
+            );
+            notes.add(NoteKind::UnknownWorkers, message);
+        }
+        Some(DefaultWorkers::Guessed(workers)) if is_busier => {
+            let message = format!(
+                "The log {file} does not show the limit of its servers, so the forecast for busier servers or \
+                 a fault rests on a guess of {} per server. {STATE_WORKERS}",
+                pluralize(workers.into(), "worker")
+            );
+            notes.add(NoteKind::UnknownWorkers, message);
+        }
+        None if is_busier && log.fleet.fewest_workers.is_some() => {
+            let message = format!(
+                "The log {file} does not show the limit of its servers. The forecast assumes that busier \
+                 servers do not slow down, which is false if they run out of CPU."
+            );
+            notes.add(NoteKind::BusierServers, message);
+        }
+        _ => {}
+    }
+}
+
+/// Returns whether some server of `scenario` may get more load than each of the `logged_servers` had.
+fn may_be_busier(scenario: &Scenario, trace: &TraceConfig, logged_servers: u32) -> bool {
+    let work = trace.scale_rate * trace.scale_service_time * f64::from(logged_servers);
+    let has_more_load = work * find_highest_load_share(scenario) > 1.0 + ROUNDING_ERROR;
+    has_more_load
+        || scenario
+            .faults
+            .iter()
+            .any(|fault| hits_servers(&fault.kind))
+}
+
+/// Returns an upper limit on the share of the logged work that one server of `scenario` has to do, if the policy
+/// follows the weights or ignores them. Backups are idle.
+fn find_highest_load_share(scenario: &Scenario) -> f64 {
+    let groups = || scenario.servers.iter().filter(|group| group.count > 0);
+    let top_priority = groups().map(|group| group.priority).min();
+
+    let mut total_weight = 0.0;
+    let mut highest_weight: f64 = 0.0;
+    let mut lowest_speed = f64::INFINITY;
+    for group in groups().filter(|group| Some(group.priority) == top_priority) {
+        total_weight += f64::from(group.count) * group.weight;
+        highest_weight = highest_weight.max(group.weight);
+        lowest_speed = lowest_speed.min(group.speed);
+    }
+    highest_weight / total_weight / lowest_speed
+}
+
+/// Returns whether a fault can give some server more requests at a time. A new kind of fault counts as such.
+const fn hits_servers(kind: &FaultKind) -> bool {
+    !matches!(
+        kind,
+        FaultKind::Add { .. }
+            | FaultKind::NodeCrash { .. }
+            | FaultKind::NodeLeave { .. }
+            | FaultKind::NodeJoin { .. }
+    )
+}
+
+/// Says if the fleet gets more traffic than in the log. No threshold could replace this note: a real database that
+/// was 75% busy caused no slowdown in its log.
+fn check_traffic(notes: &mut Notes, trace: &TraceConfig, log: &Summary) {
+    if trace.scale_rate > MAX_TRAFFIC_FACTOR
+        && log.fleet.latency.is_some()
+        && let Some(peak) = log.peaks.find_until(Nanos::MAX)
+    {
+        let message = format!(
+            "The log {} peaks at {} req/s. The forecast assumes that a database, or anything else that the \
+             servers share, copes with {} req/s. No log can show that, so confirm it with a load test.",
+            log.file,
+            count(peak.per_s),
+            count(peak.per_s * trace.scale_rate)
+        );
+        notes.add(NoteKind::BeyondLog, message).severity = Some(trace.scale_rate);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use lbsim_trace::LoggedFleet;
+
+    use super::*;
+    use crate::analysis::test_points::{QUIET_FLEET, replay};
+
+    const TRACE: &str = "workload.arrivals.trace";
+
+    /// Returns the kinds of the notes on a replay of a log of four servers, which shows a pool only if `workers` do.
+    fn find_kinds(workers: Option<DefaultWorkers>, changes: &str) -> Vec<NoteKind> {
+        let has_pool = matches!(workers, Some(DefaultWorkers::Pool(_)));
+        let fleet = LoggedFleet {
+            fewest_workers: (!has_pool).then_some(8),
+            ..QUIET_FLEET
+        };
+        let mut point = replay(fleet, changes, &[]);
+        Arc::make_mut(&mut point.study).default_workers = workers;
+
+        let mut notes = Notes::default();
+        check(&mut notes, &point);
+        notes.found.iter().map(|note| note.kind).collect()
+    }
+
+    #[test]
+    fn guessed_workers_get_a_warning_with_any_more_load_per_server() {
+        for (changes, warns) in [
+            ("", false),
+            ("servers.0.count = 3", true),
+            ("servers.0.speed = 0.99", true),
+            (&format!("{TRACE}.scale_rate = 1.01"), true),
+            (&format!("{TRACE}.scale_service_time = 1.01"), true),
+            (
+                &format!("{TRACE}.scale_rate = 0.75\nservers.0.count = 3"),
+                false,
+            ),
+            ("servers.0.count = 3\nservers.1.count = 1", false),
+            (
+                "servers.0.count = 3\nservers.1.count = 9\nservers.1.priority = 1",
+                true,
+            ),
+            ("servers.1.count = 1\nservers.1.weight = 1.3", false),
+            ("servers.1.count = 1\nservers.1.weight = 1.4", true),
+        ] {
+            let kinds = find_kinds(Some(DefaultWorkers::Guessed(8)), changes);
+            assert_eq!(
+                kinds.contains(&NoteKind::UnknownWorkers),
+                warns,
+                "{changes}"
+            );
+        }
+    }
+
+    #[test]
+    fn guessed_workers_get_a_warning_with_any_fault_that_hits_servers() {
+        for (fault, warns) in [
+            ("crash = {}", true),
+            ("for = '2s', slow = {}", true),
+            ("for = '2s', pause = {}", true),
+            ("restart = {}", true),
+            ("drain = {}", true),
+            ("add = {}", false),
+            ("balancer_crash = {}", false),
+        ] {
+            let changes =
+                format!("servers.0.count = 40\nbalancers.count = 2\nfaults = [{{ {fault} }}]");
+            let kinds = find_kinds(Some(DefaultWorkers::Guessed(8)), &changes);
+            assert_eq!(kinds.contains(&NoteKind::UnknownWorkers), warns, "{fault}");
+        }
+    }
+
+    #[test]
+    fn the_source_of_the_workers_decides_between_a_warning_and_a_note() {
+        let fewer = "servers.0.count = 3";
+        for (workers, changes, expected) in [
+            (
+                Some(DefaultWorkers::Assumed(4)),
+                "",
+                &[NoteKind::UnknownWorkers][..],
+            ),
+            (Some(DefaultWorkers::Pool(8)), fewer, &[]),
+            (None, fewer, &[NoteKind::BusierServers]),
+            (None, "", &[]),
+        ] {
+            assert_eq!(find_kinds(workers, changes), expected, "{workers:?}");
+        }
+    }
+
+    #[test]
+    fn over_a_tenth_more_traffic_gets_a_note_on_shared_resources() {
+        for (factor, expected) in [(1.1, &[][..]), (1.11, &[NoteKind::BeyondLog])] {
+            let changes = format!("{TRACE}.scale_rate = {factor}\nservers.0.count = 9");
+            assert_eq!(find_kinds(None, &changes), expected);
+        }
+    }
+}

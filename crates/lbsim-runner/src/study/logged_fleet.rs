@@ -1,0 +1,198 @@
+//! Gives a scenario the servers of the log that it replays: their workers, unless the scenario states them,
+//! and also their number, for the run that checks the replay against the log.
+
+use lbsim_trace::{LoggedFleet, Summary};
+use serde::Serialize;
+use sim_core::config::{Scenario, ServerGroup};
+use sim_core::model::trace::TRACE_KEY;
+use sim_core::settings::overrides::UNSET;
+use sim_core::settings::{TomlNode, Value, join};
+
+use super::{Assignment, Document, FAULTS, assign};
+
+/// The workers per server for the groups that state no `concurrency`, in a scenario that replays a trace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum DefaultWorkers {
+    /// The log shows that each server is a pool of this many workers.
+    Pool(u32),
+    /// The log shows no pool, and this is the lowest number that it supports. The real servers can have many
+    /// more workers. They can also have fewer, because requests pile up during a pause.
+    Guessed(u32),
+    /// The trace shows nothing about the workers, so this is the number of the built-in scenario.
+    Assumed(u32),
+}
+
+impl DefaultWorkers {
+    /// Returns the best number that the trace of `fleet` provides.
+    fn new(fleet: &LoggedFleet) -> Self {
+        match (fleet.workers, fleet.fewest_workers) {
+            (Some(workers), _) => Self::Pool(workers),
+            (None, Some(workers)) => Self::Guessed(workers),
+            (None, None) => Self::Assumed(ServerGroup::default().concurrency),
+        }
+    }
+
+    /// Returns the number of workers per server.
+    pub const fn count(self) -> u32 {
+        let (Self::Pool(count) | Self::Guessed(count) | Self::Assumed(count)) = self;
+        count
+    }
+}
+
+impl Document {
+    /// Sets the `concurrency` of each group of servers that states none, from what a trace shows about its `fleet`.
+    /// Returns these workers, or `None` if every group states its own.
+    pub(crate) fn fill_workers(&mut self, fleet: &LoggedFleet) -> Option<DefaultWorkers> {
+        let workers = DefaultWorkers::new(fleet);
+        let groups: &[TomlNode] = self.root().get("servers")?.items();
+
+        let mut assignments = Vec::new();
+        for (index, group) in groups.iter().enumerate() {
+            if matches!(group.value, Value::Table(_)) && !group.has("concurrency") {
+                let key = format!("servers.{index}.concurrency");
+                assignments.push(assign(key, workers.count()));
+            }
+        }
+
+        let is_used = !assignments.is_empty();
+        self.set(assignments);
+        is_used.then_some(workers)
+    }
+
+    /// Returns this document changed so that its latency should equal that of its `log`: it replays the whole log
+    /// once, at the log's speed, on the log's number of servers, and without faults. `scenario` must have been
+    /// resolved from this document. Returns `None` if the log lacks the servers or the latency.
+    pub(crate) fn derive_log_check(&self, scenario: &Scenario, log: &Summary) -> Option<Self> {
+        let (servers, _) = log.fleet.servers.zip(log.fleet.latency)?;
+
+        let trace_keys = ["scale_rate", "scale_service_time", "loop", "length"];
+        let mut keys = trace_keys.map(|key| join(TRACE_KEY, key)).to_vec();
+        keys.extend([FAULTS, "duration", "warmup"].map(str::to_owned));
+        keys.retain(|key| self.has(key));
+
+        let mut document = self.clone();
+        document.traffic_factor = None;
+        document.set(keys.into_iter().map(|key| assign(key, UNSET)));
+        document.set(resize_fleet(&scenario.servers, servers));
+        Some(document)
+    }
+}
+
+/// Returns the assignments that give `groups` a `total` number of servers, not counting the idle backups.
+///
+/// A log does not say how its servers divide into groups. A user lists the current servers first, so the last
+/// groups shrink first, and only the first group grows.
+fn resize_fleet(groups: &[ServerGroup], total: u32) -> Vec<Assignment> {
+    let top_priority = groups.iter().map(|group| group.priority).min();
+    let is_primary = |group: &ServerGroup| Some(group.priority) == top_priority;
+    let primaries = groups.iter().filter(|group| is_primary(group));
+    let mut missing = total.saturating_sub(primaries.map(|group| group.count).sum());
+
+    let mut assignments = Vec::new();
+    let mut remaining = total;
+    for (index, group) in groups.iter().enumerate() {
+        if !is_primary(group) {
+            continue;
+        }
+        let count = remaining.min(group.count + std::mem::take(&mut missing));
+        remaining -= count;
+        if count != group.count {
+            let key = format!("servers.{index}.count");
+            assignments.push(assign(key, spread_over_zones(group, count)));
+        }
+    }
+    assignments
+}
+
+/// Returns the value of the key `count` that gives `group` this many servers, with the same share in each zone.
+fn spread_over_zones(group: &ServerGroup, count: u32) -> Value {
+    if group.by_zone.is_empty() {
+        return count.into();
+    }
+
+    // Rounding the running sum keeps the total exact.
+    let factor = f64::from(count) / f64::from(group.count.max(1));
+    let mut old_sum = 0;
+    let mut new_sum = 0;
+    let mut zones = Vec::new();
+    for (zone, old_count) in &group.by_zone {
+        old_sum += old_count;
+        let new_count = (factor * f64::from(old_sum)).round() as u32 - new_sum;
+        new_sum += new_count;
+        zones.push((zone.as_str(), Value::from(new_count)));
+    }
+    Value::table(zones)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::study::Study;
+
+    /// Returns a document with these `groups` of servers. Each `#` stands for a service time.
+    fn parse(groups: &str) -> Document {
+        let groups = groups.replace('#', "service_time = '10ms'");
+        let text = format!("workload.arrivals.poisson.rate = '9/s'\nservers = [{groups}]");
+        Document::parse(&text, &[]).expect("TOML")
+    }
+
+    fn resolve(document: &Document) -> Vec<ServerGroup> {
+        let study = Study::resolve(document, &|_| Err(String::new()), &[]);
+        study.expect("valid").first().servers.clone()
+    }
+
+    #[test]
+    fn a_stated_number_of_workers_wins_over_the_pool_and_the_pool_over_a_guess() {
+        for (workers, fewest_workers, expected) in [
+            (Some(2), Some(9), DefaultWorkers::Pool(2)),
+            (None, Some(9), DefaultWorkers::Guessed(9)),
+            (None, None, DefaultWorkers::Assumed(4)),
+        ] {
+            let fleet = LoggedFleet {
+                workers,
+                fewest_workers,
+                ..LoggedFleet::default()
+            };
+            let mut document = parse("{ # }, { concurrency = 7, # }, { # }");
+            assert_eq!(document.fill_workers(&fleet), Some(expected));
+
+            let groups = resolve(&document);
+            let counts: Vec<u32> = groups.iter().map(|group| group.concurrency).collect();
+            assert_eq!(counts, [expected.count(), 7, expected.count()]);
+            assert_eq!(document.fill_workers(&fleet), None);
+        }
+    }
+
+    #[test]
+    fn the_check_has_the_logged_number_of_servers_beside_any_backups() {
+        for (groups, expected) in [
+            (&["count = 40"][..], &[6][..]),
+            (&["count = 4", "count = 2"], &[4, 2]),
+            (&["count = 6", "count = 2"], &[6, 0]),
+            (&["count = 5", "count = 5"], &[5, 1]),
+            (&["count = 2", "count = 1"], &[5, 1]),
+            (&["count = 3", "count = 2, priority = 1"], &[6, 2]),
+            (&["count = 2, priority = 1", "count = 9"], &[2, 6]),
+        ] {
+            let tables = groups.join(", concurrency = 1, # }, { ");
+            let mut document = parse(&format!("{{ {tables}, concurrency = 1, # }}"));
+            document.set(resize_fleet(&resolve(&document), 6));
+
+            let counts: Vec<u32> = resolve(&document).iter().map(|group| group.count).collect();
+            assert_eq!(counts, expected, "{groups:?}");
+        }
+    }
+
+    #[test]
+    fn each_zone_keeps_its_share_of_the_servers() {
+        for (total, expected) in [(3, [2, 0, 1]), (8, [4, 2, 2]), (13, [7, 3, 3])] {
+            let mut document = parse("{ count = { a = 2, b = 1, c = 1 }, concurrency = 1, # }");
+            document.set([assign("balancers.count", Value::nested("a", 1))]);
+            document.set(resize_fleet(&resolve(&document), total));
+
+            let zones = &resolve(&document)[0].by_zone;
+            let counts: Vec<u32> = zones.iter().map(|(_, count)| *count).collect();
+            assert_eq!(counts, expected);
+        }
+    }
+}
