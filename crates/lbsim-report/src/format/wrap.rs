@@ -26,12 +26,17 @@ pub fn wrap_after(prefix: &str, text: &str) -> String {
 }
 
 /// Breaks each line of `text` at `width` columns, and indents the continuation lines, so that the
-/// start of each item of a list stands out.
+/// start of each item of a list stands out. A command stays whole, because it can be broken only once.
 pub fn hang(text: &str, width: usize) -> String {
     const INDENT: &str = "  ";
 
     let mut lines = Vec::new();
     for line in text.split('\n') {
+        if is_command(line) {
+            lines.push(line.to_owned());
+            continue;
+        }
+
         let mut parts = break_line(line, width).into_iter();
         lines.extend(parts.next());
 
@@ -60,16 +65,12 @@ pub fn fit_lines(text: &str) -> String {
 pub fn break_line(line: &str, width: usize) -> Vec<String> {
     let text = line.trim_start_matches(' ');
     let indent = &line[..line.len() - text.len()];
-    if style::width(line) <= width {
+    // A part of a broken command can be one long argument in quotes.
+    if style::width(line) <= width || line.ends_with(" \\") {
         return vec![line.to_owned()];
     }
 
-    let is_command = !indent.is_empty()
-        && match text.split_once(' ') {
-            Some(("lbsim", _)) => text.contains(" --"),
-            Some(("grep" | "zgrep" | "gzip", _)) => true,
-            _ => false,
-        };
+    let is_command = is_command(line);
     let continuation = if is_command { " \\" } else { "" };
     let width = width.saturating_sub(continuation.len());
 
@@ -101,6 +102,16 @@ pub fn break_line(line: &str, width: usize) -> Vec<String> {
         line.push_str(continuation);
     }
     lines
+}
+
+/// Returns whether `line` is an indented command that a reader may paste into a shell.
+fn is_command(line: &str) -> bool {
+    line.starts_with(' ')
+        && match line.trim_start_matches(' ').split_once(' ') {
+            Some(("lbsim", _)) => line.contains(" --"),
+            Some(("grep" | "zgrep" | "gzip", _)) => true,
+            _ => false,
+        }
 }
 
 /// Splits a shell command at the spaces that are outside single quotes.
@@ -138,6 +149,15 @@ mod tests {
             break_line(" grep 'a b' log > out", 18),
             [" grep 'a b' log \\", " > out"]
         );
+    }
+
+    #[test]
+    fn a_command_is_broken_only_once() {
+        let command = " gzip -d | awk '{a b} c d e f' > out";
+        assert_eq!(hang(command, 12), command);
+        for line in break_line(command, 12) {
+            assert_eq!(break_line(&line, 12), [&*line]);
+        }
     }
 
     #[test]
