@@ -6,6 +6,7 @@ use sim_core::config::{TraceConfig, TraceField, TraceWorkers};
 use sim_core::util::format::pluralize;
 use sim_core::util::time::Nanos;
 
+use super::backends::SeveralBackends;
 use super::fleet::{FleetMeter, LoggedFleet};
 use super::log::{Layout, LogFormat};
 use super::order::Scan;
@@ -44,6 +45,8 @@ pub struct Summary {
     pub skipped: SkippedLines,
     /// Present if the detected service times end with the response headers, and the responses last much longer.
     pub long_responses: Option<LongResponses>,
+    /// Present if the requests of the whole log went to several backends.
+    pub several_backends: Option<SeveralBackends>,
 }
 
 /// The successful responses of a whole log, which last much longer than their headers take to arrive.
@@ -99,6 +102,8 @@ impl Summary {
             (TraceField::Detected, Some(field)) => LongResponses::find(field, scan.times),
             _ => None,
         };
+        let backend_place = log.backend_place.as_ref();
+        let several_backends = backend_place.and_then(|place| scan.backends.find_several(place));
 
         Ok(Self {
             file: config.file.clone(),
@@ -112,6 +117,7 @@ impl Summary {
             fleet: meter.read(),
             skipped: skipped.clone(),
             long_responses,
+            several_backends,
         })
     }
 

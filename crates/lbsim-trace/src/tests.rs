@@ -188,7 +188,7 @@ fn joined_logs_are_replayed_in_order_of_time() {
 
         let skipped = joined.skipped.expect(log);
         assert_eq!(
-            (skipped.lines, skipped.skipped_count()),
+            (skipped.lines, skipped.bad_count() + skipped.other_lines),
             (2 * requests as u64, 0)
         );
 
@@ -591,7 +591,7 @@ fn check_reader(bytes: &[u8], config: &TraceConfig) -> Result<(), TestCaseError>
     {
         prop_assert_eq!(
             skipped.lines,
-            read.times.len() as u64 + skipped.skipped_count()
+            read.times.len() as u64 + skipped.bad_count() + skipped.other_lines
         );
     }
     Ok(())

@@ -11,6 +11,12 @@ use crate::request::{Request, ServerId};
 /// Otherwise, one stray line of another backend would add a whole server to the fleet.
 const MIN_SHARE_OF_MEAN: f64 = 0.1;
 
+/// Returns how many requests a name needs to count as a server, given the `counts` of all names.
+pub fn min_requests_per_server(counts: impl Iterator<Item = u64> + Clone) -> f64 {
+    let names = counts.clone().count();
+    MIN_SHARE_OF_MEAN * counts.sum::<u64>() as f64 / names as f64
+}
+
 /// The time in which each server of a log was in use.
 #[derive(Default)]
 pub struct Servers(BTreeMap<ServerId, Lifetime>);
@@ -40,8 +46,8 @@ impl Servers {
 
     /// Returns the largest number of servers that were in use at the same time, or `None` without servers.
     pub fn count(&self) -> Option<u32> {
-        let requests: u64 = self.0.values().map(|lifetime| lifetime.requests).sum();
-        let min_requests = MIN_SHARE_OF_MEAN * requests as f64 / self.0.len() as f64;
+        let counts = self.0.values().map(|lifetime| lifetime.requests);
+        let min_requests = min_requests_per_server(counts);
 
         let mut starts_ns = Vec::new();
         let mut ends_ns = Vec::new();

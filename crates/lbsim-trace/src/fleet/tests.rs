@@ -107,6 +107,23 @@ fn the_waits_in_a_pool_are_removed_exactly_whether_the_log_is_streamed_or_not() 
 }
 
 #[test]
+fn a_request_without_a_connection_holds_no_worker() {
+    let lines = simulate(2_000, 4, |_, _| {});
+    let mut text = "start_ms,latency_ms,status,server,Tc\n".to_owned();
+    for (number, line) in lines.iter().enumerate() {
+        let Line { at, took, .. } = line;
+        writeln!(text, "{at},{took},200,s{},0", line.server).expect("memory");
+        if number % 20 == 0 {
+            writeln!(text, "{at},3000,503,s0,-1").expect("memory");
+        }
+    }
+
+    let (summary, service_times) = replay(&text, &TraceConfig::default()).expect("valid");
+    assert_eq!((summary.fleet.workers, summary.failures), (Some(4), 100));
+    assert_eq!(service_times.into_iter().max(), Some(200));
+}
+
+#[test]
 fn stated_workers_replace_the_found_ones() {
     let lines = simulate(2_000, 4, |_, _| {});
     let (fleet, service_times) = replay_with(&lines, TraceWorkers::Off);

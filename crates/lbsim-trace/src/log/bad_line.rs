@@ -39,6 +39,8 @@ pub enum BadLine {
     NotJson,
     /// A line of a text log has no timestamp.
     NoTimestamp,
+    /// The proxy has logged a request in another format than the rest of the file.
+    OtherFormat,
     /// The line of a table cannot be read, and it or the previous line ends inside a quoted field.
     LineBreakInField,
     /// The line ends before the last field that is needed.
@@ -94,6 +96,9 @@ impl fmt::Display for BadLine {
             ),
             Self::NotJson => f.write_str("the line is not a JSON object"),
             Self::NoTimestamp => f.write_str("the line has no timestamp"),
+            Self::OtherFormat => f.write_str(
+                "the request has another format; give all frontends the same format, such as `option httplog`",
+            ),
             Self::LineBreakInField => f.write_str(
                 "a line ends inside quotes here, and lbsim does not read line breaks in a field",
             ),

@@ -115,7 +115,7 @@ fn describe(log: &LogFormat, line: &str) -> String {
         Err(ParseError::OtherPrefix) => "other prefix".to_owned(),
         Ok(None) => "no request".to_owned(),
         Ok(Some(entry)) => format!(
-            "{} at_ms={} resolution_ns={} took_us={} at_server_us={} status={} server={} client={}",
+            "{} at_ms={} resolution_ns={} took_us={} at_server_us={} status={} server={} backend={} without_server={} client={}",
             if log.stamp == Stamp::End {
                 "end"
             } else {
@@ -128,6 +128,8 @@ fn describe(log: &LogFormat, line: &str) -> String {
             us(entry.at_server_ns.filter(|_| entry.is_success())),
             entry.status,
             entry.text(Part::Server),
+            entry.text(Part::Backend),
+            entry.is_time_without_server,
             entry.text(Part::Client),
         ),
     }
@@ -293,5 +295,39 @@ fn unnamed_seconds_are_an_assumption_only_after_a_bare_date() {
         let log = LogFormat::recognize(&line, &with_unit(stated_ns)).expect(time);
         assert_eq!(parse(&log, &line).took_ns, Some(took_ms * MILLISECOND));
         assert_eq!(log.layout().is_duration_unit_assumed, is_assumed, "{time}");
+    }
+}
+
+#[test]
+fn a_known_format_has_the_usual_name_of_its_duration_and_accepts_it() {
+    let names = ["Ta", "X-ENVOY-UPSTREAM-SERVICE-TIME"];
+    for (Sample { lines, .. }, name) in samples().iter().zip(names) {
+        let stated = TraceConfig {
+            service_time: TraceField::Named(name.to_owned()),
+            ..TraceConfig::default()
+        };
+        for config in [TraceConfig::default(), stated] {
+            let layout = LogFormat::recognize(lines, &config).expect(name).layout();
+            let field = layout.service_time.expect(name);
+            assert_eq!(field.usual_name.as_deref(), Some(name));
+        }
+    }
+}
+
+#[test]
+fn a_table_is_a_log_if_it_has_a_response_time_or_a_name_of_a_proxy() {
+    for (columns, is_log, stamp) in [
+        ("request_time,upstream_response_time", true, Stamp::End),
+        ("other,upstream_response_time", true, Stamp::End),
+        ("response_time_s,service_time_s", true, Stamp::Start),
+        ("other,service_time_s", false, Stamp::Start),
+    ] {
+        let text = format!("time,{columns}\n1795514400.137,0.031,0.030");
+        let log = LogFormat::recognize(&text, &with_unit(None)).expect(columns);
+        assert_eq!(
+            (log.layout().has_logged_times, log.stamp),
+            (is_log, stamp),
+            "{columns}"
+        );
     }
 }

@@ -3,7 +3,7 @@
 
 use sim_core::util::time::{Nanos, SECOND};
 
-use super::builtin_formats::is_nginx_duration;
+use super::builtin_formats::{has_three_decimals, is_nginx_duration, is_nginx_msec};
 use super::structured::{implied_unit, normalize_name};
 use super::{Column, Syntax, has_ambiguous_comma, holds_for_most, unit};
 use crate::times::{is_date, unix_time_unit};
@@ -98,15 +98,44 @@ pub fn of_duration(
         return Unit::Unknown;
     }
 
-    // The unit may be the next field, as in `31.205 ms`.
-    let next_word = columns
-        .get(number + 1)
-        .and_then(|column| column.values.first());
-    match next_word.and_then(|word| unit(word)) {
+    match find_unit_in_neighbors(columns, number) {
         Some(ns) => Unit::Of(ns),
         // Web servers log decimal seconds, but an application's `58.300` is often in milliseconds.
         None if has_decimals && !syntax.has_bare_date() => Unit::Of(SECOND),
         None if is_nginx_duration(columns, number) => Unit::AssumedSeconds,
         None => Unit::Unknown,
     }
+}
+
+/// Returns the unit that the words around the text column at `number` give, as in `31.205 ms` or
+/// `request_time 0.031`.
+fn find_unit_in_neighbors(columns: &[Column], number: usize) -> Option<Nanos> {
+    let word_at = |number: usize| Some(columns.get(number)?.values.first()?.as_str());
+
+    // NGINX writes seconds, whatever word follows them.
+    if find_nginx_label(columns, number).is_some() {
+        return Some(SECOND);
+    }
+
+    // In `0.031 msec 1795514400.123`, the word is the label of NGINX's `$msec`.
+    let next_word = word_at(number + 1)?;
+    let is_label =
+        next_word.eq_ignore_ascii_case("msec") && word_at(number + 2).is_some_and(is_nginx_msec);
+    if is_label { None } else { unit(next_word) }
+}
+
+/// Returns the word before the text column at `number`, if that is one of NGINX's names for a duration, as in
+/// `request_time 0.031`.
+pub fn find_nginx_label(columns: &[Column], number: usize) -> Option<&str> {
+    let label = columns[number.checked_sub(1)?].values.first()?;
+    let is_duration = implied_unit(label) == Some(SECOND)
+        && holds_for_most(&columns[number].values, has_three_decimals);
+    is_duration.then_some(label)
+}
+
+/// Returns whether a column has one of NGINX's names for a duration, such as `request_time`, and decimals.
+pub fn has_nginx_durations(columns: &[Column]) -> bool {
+    columns.iter().any(|Column { name, values }| {
+        implied_unit(name) == Some(SECOND) && values.iter().any(|value| value.contains('.'))
+    })
 }

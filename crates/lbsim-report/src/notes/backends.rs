@@ -1,0 +1,46 @@
+//! The warning about a log whose requests went to several backends.
+
+use lbsim_runner::sweep::changes::TRACE;
+use lbsim_runner::sweep::{Inputs, Source};
+
+use super::Notes;
+use crate::analysis::report::NoteKind;
+use crate::format::join_truncated;
+use crate::format::number::percentage;
+
+/// Warns about each log with several backends, and gives the command that keeps the busiest backend.
+pub(super) fn check(notes: &mut Notes, inputs: &Inputs) {
+    // The path of a trace starts at the file that names it.
+    let has_option = inputs.changes.iter().any(|change| change.option == TRACE);
+    let subject = match inputs.source {
+        Source::File(_) if !has_option => "In the directory of the scenario, this command",
+        _ => "This command",
+    };
+
+    for summary in inputs.records.trace_summaries.values() {
+        let Some(several) = &summary.several_backends else {
+            continue;
+        };
+        let [busiest, others @ ..] = &several.backends[..] else {
+            continue;
+        };
+
+        let other_conditions: Vec<String> = others
+            .iter()
+            .map(|backend| format!("`{}`", backend.write_condition()))
+            .collect();
+        let message = format!(
+            "Trace {}: the requests went to {} backends, but lbsim replays them on one fleet, which can \
+             hide an overloaded backend. Replay each backend separately. {subject} keeps the backend with \
+             {} of the logged time:\n  {}\n`{}` selects a backend by its first line. For \
+             another backend, use {}.",
+            summary.file,
+            several.backends.len(),
+            percentage(busiest.time_share),
+            several.write_filter(&summary.file),
+            busiest.write_condition(),
+            join_truncated(&other_conditions)
+        );
+        notes.add(NoteKind::SeveralBackends, message);
+    }
+}

@@ -1,0 +1,157 @@
+//! Finds out whether the requests of a log went to several backends, each with its own servers.
+//!
+//! A replay sends all requests to one fleet, in which the idle servers of one backend would relieve the
+//! busy servers of another.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::min_requests_per_server;
+use crate::log::{BackendPlace, Entry, Part};
+use crate::request::{Request, ServerId, hash};
+
+/// A backend with too few requests to count still matters if it has this share of the logged time, because
+/// its requests then change the load of the fleet noticeably.
+const MIN_TIME_SHARE: f64 = 0.1;
+
+/// The backends of a whole log that has more than one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SeveralBackends {
+    /// At least two backends. The one with the most logged time is first.
+    pub backends: Vec<Backend>,
+    /// Where the lines name their backend.
+    place: BackendPlace,
+}
+
+/// A group of servers in a log. Its name is not kept, because output never quotes a log.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Backend {
+    /// The number of the first line with each of its names, counted from 1. It has several names if several
+    /// routes lead to the same servers.
+    pub first_lines: Vec<u64>,
+    /// Its share of the time that all successful requests have spent at servers.
+    pub time_share: f64,
+}
+
+impl SeveralBackends {
+    /// Returns a command for a POSIX shell that copies the lines of the first backend from the log `file`
+    /// to a new file. The command contains the [condition](Backend::write_condition) of that backend.
+    pub fn write_filter(&self, file: &str) -> String {
+        let condition = self.backends[0].write_condition();
+        self.place.write_filter(file, &condition)
+    }
+}
+
+impl Backend {
+    /// Returns the part of a [filter](SeveralBackends::write_filter) that selects this backend: `NR==3`.
+    pub fn write_condition(&self) -> String {
+        let lines = self.first_lines.iter().map(|line| format!("NR=={line}"));
+        lines.collect::<Vec<_>>().join("||")
+    }
+}
+
+/// Counts the requests of each backend, by the hash of its name, while a log is read.
+#[derive(Default)]
+pub struct BackendMeter(BTreeMap<u64, Usage>);
+
+/// The successful requests of one backend.
+#[derive(Clone, Default)]
+struct Usage {
+    /// The first line with each of its names.
+    first_lines: Vec<u64>,
+    logged_ns: u128,
+    /// The number of requests by their server, if the log names it.
+    requests: BTreeMap<Option<ServerId>, u64>,
+}
+
+impl Usage {
+    /// Returns whether the requests of `other` went only to the servers of this backend.
+    fn has_servers_of(&self, other: &Self) -> bool {
+        let mut servers = other.requests.keys();
+        servers.all(|server| server.is_some() && self.requests.contains_key(server))
+    }
+
+    fn merge(&mut self, other: &Self) {
+        self.first_lines.extend(&other.first_lines);
+        self.logged_ns += other.logged_ns;
+        for (server, count) in &other.requests {
+            *self.requests.entry(*server).or_default() += count;
+        }
+    }
+}
+
+impl BackendMeter {
+    /// Adds the `request` that the `entry` in this `line` describes.
+    pub fn add(&mut self, entry: &Entry<'_>, request: &Request, line: u64) {
+        let name = entry.text(Part::Backend);
+        if name.is_empty() {
+            return;
+        }
+
+        let usage = self
+            .0
+            .entry(hash(name.as_bytes()))
+            .or_insert_with(|| Usage {
+                first_lines: vec![line],
+                ..Usage::default()
+            });
+        if request.is_success && !entry.is_time_without_server {
+            // In a log without durations, the requests count equally.
+            usage.logged_ns += u128::from(request.logged_ns.max(1));
+            *usage.requests.entry(request.server).or_default() += 1;
+        }
+    }
+
+    /// Returns the backends if more than one has a server that counts, or [`MIN_TIME_SHARE`] of the logged
+    /// time. The lines name their backend at `place`.
+    pub fn find_several(&self, place: &BackendPlace) -> Option<SeveralBackends> {
+        let mut usages = self.merge_routes();
+        usages.sort_by_key(|usage| Reverse(usage.logged_ns));
+
+        let total_ns: u128 = usages.iter().map(|usage| usage.logged_ns).sum();
+        let counts = usages.iter().flat_map(|usage| usage.requests.values());
+        let min_requests = min_requests_per_server(counts.copied());
+
+        let mut backends = Vec::new();
+        for mut usage in usages {
+            usage.first_lines.sort_unstable();
+            let time_share = usage.logged_ns as f64 / total_ns as f64;
+            let most_requests = usage.requests.into_values().max().unwrap_or(0);
+            if most_requests as f64 >= min_requests || time_share >= MIN_TIME_SHARE {
+                backends.push(Backend {
+                    first_lines: usage.first_lines,
+                    time_share,
+                });
+            }
+        }
+        (backends.len() > 1).then(|| SeveralBackends {
+            backends,
+            place: place.clone(),
+        })
+    }
+
+    /// Returns the backends with successful requests. Names that lead to the same servers are one backend,
+    /// as are Traefik's routers for HTTP and HTTPS.
+    fn merge_routes(&self) -> Vec<Usage> {
+        let mut routes: Vec<&Usage> = self.0.values().collect();
+        routes.retain(|route| !route.requests.is_empty());
+        routes.sort_by_key(|route| Reverse(route.requests.len()));
+
+        let mut backends: Vec<Usage> = Vec::new();
+        for route in routes {
+            match backends
+                .iter_mut()
+                .find(|known| known.has_servers_of(route))
+            {
+                Some(known) => known.merge(route),
+                None => backends.push(route.clone()),
+            }
+        }
+        backends
+    }
+}
+
+#[cfg(test)]
+mod tests;
