@@ -73,6 +73,12 @@ impl LongResponses {
 }
 
 impl Summary {
+    /// Returns whether the trace records the responses of a real fleet, even if its times are not replayed. Any other
+    /// trace only lists the requests to send.
+    pub const fn is_log(&self) -> bool {
+        self.fleet.latency.is_some() || self.fleet.servers.is_some() || self.layout.status.is_some()
+    }
+
     /// Summarizes the window of `file`. Parses the requests only if its `scan` has not kept them.
     pub(crate) fn measure(file: &TraceFile, scan: &Scan) -> Result<Self, UserError> {
         let config = &file.config;

@@ -3,7 +3,7 @@
 use lbsim_runner::plan::identity::ENGINE;
 use serde_json::{Value, json};
 
-use crate::busy_logs::{CALM_LOG, sandbox_with};
+use crate::busy_logs::{QUIET_LOG, sandbox_with};
 use crate::support::journal::forge;
 use crate::support::sandbox::{SILENT, SWEEP, Sandbox, assert_contains, run};
 
@@ -139,7 +139,7 @@ fn combining_shards_reports_the_runs_of_another_engine() {
 
 #[test]
 fn a_worker_also_replays_the_log_on_the_logged_servers() {
-    let sandbox = sandbox_with(CALM_LOG);
+    let sandbox = sandbox_with(QUIET_LOG);
     let script = "\"$LBSIM\" work";
     let options = "--trace a.gz --servers 30,40 --concurrency 1 --policy random --replications 1";
     let mut command = sandbox.command(&format!("sweep {options} --out out"));

@@ -4,7 +4,7 @@
 use lbsim_runner::results::Point;
 use lbsim_runner::study::DefaultWorkers;
 use lbsim_trace::Summary;
-use sim_core::config::{Arrivals, FaultKind, Scenario, TraceConfig};
+use sim_core::config::{Arrivals, FaultKind, Scenario, TraceConfig, ZoneRule};
 use sim_core::util::time::Nanos;
 
 use super::Notes;
@@ -22,45 +22,47 @@ pub(super) fn check(notes: &mut Notes, point: &Point) {
     if let Arrivals::Trace(trace) = &point.scenario.workload.arrivals
         && let Some(log) = &point.study.trace_summary
     {
-        check_workers(notes, point, trace, log);
+        let logged_servers = log.fleet.servers;
+        let is_busier =
+            logged_servers.is_none_or(|count| may_be_busier(&point.scenario, trace, count));
+        check_default_workers(notes, point, log, is_busier);
+        check_stated_workers(notes, point, log, is_busier);
         check_traffic(notes, trace, log);
     }
 }
 
-/// Warns if the forecast depends on workers that the user has not stated, and that the log does not show. With
-/// stated workers, notes that the log does not show whether the servers can use them.
-fn check_workers(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Summary) {
-    const STATE_WORKERS: &str = "State your workers with `--concurrency`.";
-
+/// Warns if the forecast depends on workers that the user has not stated, and that the log does not show.
+fn check_default_workers(notes: &mut Notes, point: &Point, log: &Summary, is_busier: bool) {
     let file = &log.file;
-    let is_busier = log
-        .fleet
-        .servers
-        .is_none_or(|servers| may_be_busier(&point.scenario, trace, servers));
-    match point.study.default_workers {
-        Some(DefaultWorkers::Assumed(workers)) => {
-            let message = format!(
-                "lbsim cannot take the workers from {file}, so the result assumes {} per server. {STATE_WORKERS}",
-                pluralize(workers.into(), "worker")
-            );
-            notes.add(NoteKind::UnknownWorkers, message);
-        }
-        Some(DefaultWorkers::Guessed(workers)) if is_busier => {
-            let message = format!(
-                "The log {file} does not show the limit of its servers, so the forecast for busier servers or \
-                 a fault rests on a guess of {} per server. {STATE_WORKERS}",
-                pluralize(workers.into(), "worker")
-            );
-            notes.add(NoteKind::UnknownWorkers, message);
-        }
-        None if is_busier && log.fleet.fewest_workers.is_some() => {
-            let message = format!(
-                "The log {file} does not show the limit of its servers. The forecast assumes that busier \
-                 servers do not slow down, which is false if they run out of CPU."
-            );
-            notes.add(NoteKind::BusierServers, message);
-        }
-        _ => {}
+    let (cause, workers) = match point.study.default_workers {
+        Some(DefaultWorkers::Assumed(workers)) => (
+            format!("lbsim cannot take the workers from {file}, so the result"),
+            workers,
+        ),
+        Some(DefaultWorkers::Fewest(workers)) if is_busier => (
+            format!(
+                "The log {file} does not show the limit of its servers, so the forecast for busier servers or a fault"
+            ),
+            workers,
+        ),
+        _ => return,
+    };
+    let message = format!(
+        "{cause} assumes {} per server. State your workers with `--concurrency`.",
+        pluralize(workers.into(), "worker")
+    );
+    notes.add(NoteKind::UnknownWorkers, message);
+}
+
+/// Notes that a log without a pool does not show whether busier servers can use the workers that the user has stated.
+fn check_stated_workers(notes: &mut Notes, point: &Point, log: &Summary, is_busier: bool) {
+    if is_busier && point.study.default_workers.is_none() && log.fleet.fewest_workers.is_some() {
+        let message = format!(
+            "The log {} does not show the limit of its servers. The forecast assumes that busier servers do not \
+             slow down, which is false if they run out of CPU.",
+            log.file
+        );
+        notes.add(NoteKind::BusierServers, message);
     }
 }
 
@@ -68,11 +70,17 @@ fn check_workers(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Su
 fn may_be_busier(scenario: &Scenario, trace: &TraceConfig, logged_servers: u32) -> bool {
     let work = trace.scale_rate * trace.scale_service_time * f64::from(logged_servers);
     let has_more_load = work * find_highest_load_share(scenario) > 1.0 + ROUNDING_ERROR;
-    has_more_load
-        || scenario
-            .faults
-            .iter()
-            .any(|fault| hits_servers(&fault.kind))
+    let mut faults = scenario.faults.iter();
+    has_more_load || restricts_choice(scenario) || faults.any(|fault| hits_servers(&fault.kind))
+}
+
+/// Returns whether a request can go to only some of the servers, so that a few servers may get most of the load.
+fn restricts_choice(scenario: &Scenario) -> bool {
+    scenario.subset.is_some()
+        || scenario.zones != ZoneRule::All
+        || scenario.sticky.is_some()
+        || scenario.handling.clients.connections.is_some()
+        || scenario.policy.requirements().keys
 }
 
 /// Returns an upper limit on the share of the logged work that one server of `scenario` has to do, if the policy
@@ -107,7 +115,7 @@ const fn hits_servers(kind: &FaultKind) -> bool {
 /// was 75% busy caused no slowdown in its log.
 fn check_traffic(notes: &mut Notes, trace: &TraceConfig, log: &Summary) {
     if trace.scale_rate > MAX_TRAFFIC_FACTOR
-        && log.fleet.latency.is_some()
+        && log.is_log()
         && let Some(peak) = log.peaks.find_until(Nanos::MAX)
     {
         let message = format!(
@@ -148,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn guessed_workers_get_a_warning_with_any_more_load_per_server() {
+    fn the_fewest_workers_get_a_warning_with_any_more_load_per_server() {
         for (changes, warns) in [
             ("", false),
             ("servers.0.count = 3", true),
@@ -167,7 +175,7 @@ mod tests {
             ("servers.1.count = 1\nservers.1.weight = 1.3", false),
             ("servers.1.count = 1\nservers.1.weight = 1.4", true),
         ] {
-            let kinds = find_kinds(Some(DefaultWorkers::Guessed(8)), changes);
+            let kinds = find_kinds(Some(DefaultWorkers::Fewest(8)), changes);
             assert_eq!(
                 kinds.contains(&NoteKind::UnknownWorkers),
                 warns,
@@ -177,7 +185,29 @@ mod tests {
     }
 
     #[test]
-    fn guessed_workers_get_a_warning_with_any_fault_that_hits_servers() {
+    fn the_fewest_workers_get_a_warning_if_a_few_of_many_servers_may_get_the_load() {
+        let zones = "servers.0.count = { a = 1, b = 39 }\nbalancers.count = { a = 1 }";
+        for (changes, warns) in [
+            ("subset.random.size = 2", true),
+            (&format!("{zones}\nzones = 'own'"), true),
+            (zones, false),
+            ("workload.sessions.count = 9\nsticky.by = 'cookie'", true),
+            ("clients.connections.per_balancer = 1", true),
+            ("workload.keys.zipf.count = 9\npolicy = 'maglev'", true),
+            ("workload.keys.zipf.count = 9", false),
+        ] {
+            let changes = format!("servers.0.count = 40\n{changes}");
+            let kinds = find_kinds(Some(DefaultWorkers::Fewest(8)), &changes);
+            assert_eq!(
+                kinds.contains(&NoteKind::UnknownWorkers),
+                warns,
+                "{changes}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_fewest_workers_get_a_warning_with_any_fault_that_hits_servers() {
         for (fault, warns) in [
             ("crash = {}", true),
             ("for = '2s', slow = {}", true),
@@ -189,7 +219,7 @@ mod tests {
         ] {
             let changes =
                 format!("servers.0.count = 40\nbalancers.count = 2\nfaults = [{{ {fault} }}]");
-            let kinds = find_kinds(Some(DefaultWorkers::Guessed(8)), &changes);
+            let kinds = find_kinds(Some(DefaultWorkers::Fewest(8)), &changes);
             assert_eq!(kinds.contains(&NoteKind::UnknownWorkers), warns, "{fault}");
         }
     }

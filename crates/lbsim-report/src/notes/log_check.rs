@@ -42,7 +42,7 @@ pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {
 
         let mut checks: Vec<&Point> = results.log_checks.iter().collect();
         checks.retain(|check| replays_log(check));
-        if checks.is_empty() {
+        if checks.is_empty() && log.is_log() {
             explain_missing_check(notes, log);
         }
 
@@ -58,17 +58,15 @@ pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {
     }
 }
 
-/// Says that the replay of `log` is unchecked, and why. Says nothing about a trace that only lists the requests to
-/// send, because such a trace has no latency to reproduce.
+/// Says that the replay of `log` is unchecked, and why.
 fn explain_missing_check(notes: &mut Notes, log: &Summary) {
     let reason = match (log.fleet.servers, log.fleet.latency) {
-        (None, None) => return,
         (None, Some(_)) => {
             ", because the log does not name its servers. To check the replay, state your current servers, and \
              compare the result with the row `Log`"
                 .to_owned()
         }
-        (Some(_), None) => ", because the service times do not come from the log".to_owned(),
+        (_, None) => ", because the service times do not come from the log".to_owned(),
         (Some(servers), Some(_)) => format!(
             ". To check it, replay the whole log at its own speed on {}",
             pluralize(servers.into(), "server")
@@ -294,10 +292,10 @@ mod tests {
     fn a_log_without_a_check_is_called_unchecked() {
         let latency = QUIET_FLEET.latency;
         for (servers, latency, expected) in [
-            (Some(4), latency, Some("at its own speed on 4 servers")),
-            (None, latency, Some("does not name its servers")),
-            (Some(4), None, Some("do not come from the log")),
-            (None, None, None),
+            (Some(4), latency, "at its own speed on 4 servers"),
+            (None, latency, "does not name its servers"),
+            (Some(4), None, "do not come from the log"),
+            (None, None, "do not come from the log"),
         ] {
             let fleet = LoggedFleet {
                 servers,
@@ -305,8 +303,8 @@ mod tests {
                 ..QUIET_FLEET
             };
             let message = compare(fleet, &[]).concat();
-            assert_eq!(message.contains("is unchecked"), expected.is_some());
-            assert!(message.contains(expected.unwrap_or_default()), "{message}");
+            assert!(message.contains("is unchecked"), "{message}");
+            assert!(message.contains(expected), "{message}");
         }
     }
 }

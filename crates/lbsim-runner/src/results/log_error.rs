@@ -34,24 +34,29 @@ impl Point {
         }
 
         let runs: Vec<&RunMetrics> = self.run_metrics().collect();
-        let quantiles = [quantile, raise_quantile(quantile, requests)];
-        let [value, raised] = latency_quantiles(&runs, &quantiles)[..] else {
+        let quantiles = [quantile, shift_quantile(quantile, requests)];
+        let [value, shifted] = latency_quantiles(&runs, &quantiles)[..] else {
             return None;
         };
 
         let latency_ms = self.observed(MetricId::LatencyMsMean);
         let waiting_share = (self.observed(MetricId::WaitMsMean) / latency_ms).min(1.0);
         let burst_error_ms = value.mean * BURST_ERROR_FACTOR * waiting_share / requests.sqrt();
-        let rank_error_ms = raised.mean - value.mean;
+        let rank_error_ms = shifted.mean - value.mean;
         Some((rank_error_ms * rank_error_ms + burst_error_ms * burst_error_ms).sqrt())
     }
 }
 
 /// Returns the highest rank that the true `quantile` plausibly takes among this many independent `requests`. The number
-/// of requests beyond a quantile is binomial.
-fn raise_quantile(quantile: f64, requests: f64) -> f64 {
-    let standard_error = (quantile * (1.0 - quantile) / requests).sqrt();
-    (quantile + STANDARD_ERRORS * standard_error).min(1.0)
+/// of requests beyond a quantile is binomial. If that rank lies beyond the slowest request, returns the lowest plausible
+/// rank instead, because the error would otherwise be 0 in the shortest logs.
+fn shift_quantile(quantile: f64, requests: f64) -> f64 {
+    let shift = STANDARD_ERRORS * (quantile * (1.0 - quantile) / requests).sqrt();
+    if quantile + shift <= 1.0 {
+        quantile + shift
+    } else {
+        (quantile - shift).max(f64::MIN_POSITIVE)
+    }
 }
 
 #[cfg(test)]
@@ -114,6 +119,14 @@ mod tests {
 
         let generated = make_point("poisson.rate = '9/s'", 0.5, 1);
         assert_eq!(generated.estimate_log_error(0.99), None);
+    }
+
+    /// With 396 requests, two standard errors of the p99's rank are exactly 1%.
+    #[test]
+    fn the_rank_shifts_down_if_the_log_has_no_request_as_slow_as_the_higher_rank() {
+        for (requests, expected) in [(400.0, 0.999_95), (392.0, 0.979_95)] {
+            assert!((shift_quantile(0.99, requests) - expected).abs() < 1e-5);
+        }
     }
 
     /// The p99 is 9,900 ms, and its error is a factor of 1.6.

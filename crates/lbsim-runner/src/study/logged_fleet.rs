@@ -5,7 +5,7 @@ use lbsim_trace::{LoggedFleet, Summary};
 use serde::Serialize;
 use sim_core::config::{Scenario, ServerGroup};
 use sim_core::model::trace::TRACE_KEY;
-use sim_core::settings::overrides::UNSET;
+use sim_core::settings::overrides::{UNSET, expand_index};
 use sim_core::settings::{TomlNode, Value, join};
 
 use super::{Assignment, Document, FAULTS, assign};
@@ -15,26 +15,32 @@ use super::{Assignment, Document, FAULTS, assign};
 pub enum DefaultWorkers {
     /// The log shows that each server is a pool of this many workers.
     Pool(u32),
+    /// The user has stated this many `workers` for the servers that wrote the log.
+    StatedForLog(u32),
     /// The log shows no pool, and this is the lowest number that it supports. The real servers can have many
     /// more workers. They can also have fewer, because requests pile up during a pause.
-    Guessed(u32),
+    Fewest(u32),
     /// The trace shows nothing about the workers, so this is the number of the built-in scenario.
     Assumed(u32),
 }
 
 impl DefaultWorkers {
-    /// Returns the best number that the trace of `fleet` provides.
-    fn new(fleet: &LoggedFleet) -> Self {
+    /// Returns the best number that the trace of `fleet` provides. `is_stated` says that the user has set its `workers`.
+    fn new(fleet: &LoggedFleet, is_stated: bool) -> Self {
         match (fleet.workers, fleet.fewest_workers) {
+            (Some(workers), _) if is_stated => Self::StatedForLog(workers),
             (Some(workers), _) => Self::Pool(workers),
-            (None, Some(workers)) => Self::Guessed(workers),
+            (None, Some(workers)) => Self::Fewest(workers),
             (None, None) => Self::Assumed(ServerGroup::default().concurrency),
         }
     }
 
     /// Returns the number of workers per server.
     pub const fn count(self) -> u32 {
-        let (Self::Pool(count) | Self::Guessed(count) | Self::Assumed(count)) = self;
+        let (Self::Pool(count)
+        | Self::StatedForLog(count)
+        | Self::Fewest(count)
+        | Self::Assumed(count)) = self;
         count
     }
 }
@@ -43,7 +49,7 @@ impl Document {
     /// Sets the `concurrency` of each group of servers that states none, from what a trace shows about its `fleet`.
     /// Returns these workers, or `None` if every group states its own.
     pub(crate) fn fill_workers(&mut self, fleet: &LoggedFleet) -> Option<DefaultWorkers> {
-        let workers = DefaultWorkers::new(fleet);
+        let workers = DefaultWorkers::new(fleet, self.has(&join(TRACE_KEY, "workers")));
         let groups: &[TomlNode] = self.root().get("servers")?.items();
 
         let mut assignments = Vec::new();
@@ -68,6 +74,8 @@ impl Document {
         let trace_keys = ["scale_rate", "scale_service_time", "loop", "length"];
         let mut keys = trace_keys.map(|key| join(TRACE_KEY, key)).to_vec();
         keys.extend([FAULTS, "duration", "warmup"].map(str::to_owned));
+        // The logged times already include the speed of the logged servers.
+        keys.extend(expand_index(self.root(), "servers.N.speed"));
         keys.retain(|key| self.has(key));
 
         let mut document = self.clone();
@@ -142,10 +150,10 @@ mod tests {
     }
 
     #[test]
-    fn a_stated_number_of_workers_wins_over_the_pool_and_the_pool_over_a_guess() {
+    fn a_stated_number_of_workers_wins_over_the_pool_and_the_pool_over_the_fewest() {
         for (workers, fewest_workers, expected) in [
             (Some(2), Some(9), DefaultWorkers::Pool(2)),
-            (None, Some(9), DefaultWorkers::Guessed(9)),
+            (None, Some(9), DefaultWorkers::Fewest(9)),
             (None, None, DefaultWorkers::Assumed(4)),
         ] {
             let fleet = LoggedFleet {
