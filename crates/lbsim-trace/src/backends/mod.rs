@@ -16,6 +16,10 @@ use crate::request::{Request, ServerId, hash};
 /// its requests then change the load of the fleet noticeably.
 const MIN_TIME_SHARE: f64 = 0.1;
 
+/// A route shares a backend only if it reaches this share of the servers that its requests would reach at
+/// random. With fewer servers, the route can overload them while the other servers are idle.
+const MIN_SERVER_SHARE: f64 = 0.9;
+
 /// The backends of a whole log that has more than one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SeveralBackends {
@@ -67,10 +71,16 @@ struct Usage {
 }
 
 impl Usage {
-    /// Returns whether the requests of `other` went only to the servers of this backend.
+    /// Returns whether the requests of `other` went only to the servers of this backend, and to nearly as many of
+    /// these servers as so few requests can be expected to reach.
     fn has_servers_of(&self, other: &Self) -> bool {
-        let mut servers = other.requests.keys();
-        servers.all(|server| server.is_some() && self.requests.contains_key(server))
+        let servers = self.requests.len() as f64;
+        let requests = other.requests.values().sum::<u64>() as f64;
+        let expected_servers = servers * (1.0 - libm::pow(1.0 - 1.0 / servers, requests));
+
+        let is_known = |server: &Option<ServerId>| self.requests.contains_key(server);
+        other.requests.len() as f64 >= MIN_SERVER_SHARE * expected_servers
+            && other.requests.keys().all(is_known)
     }
 
     fn merge(&mut self, other: &Self) {
@@ -140,14 +150,34 @@ impl BackendMeter {
         routes.sort_by_key(|route| Reverse(route.requests.len()));
 
         let mut backends: Vec<Usage> = Vec::new();
+        let mut backends_by_server: BTreeMap<ServerId, Vec<usize>> = BTreeMap::new();
         for route in routes {
-            match backends
-                .iter_mut()
-                .find(|known| known.has_servers_of(route))
+            // A log can have thousands of routes, so only the backends with the rarest server are compared.
+            let servers = route.requests.keys().flatten();
+            let candidates = servers
+                .clone()
+                .map(|server| {
+                    backends_by_server
+                        .get(server)
+                        .map_or(&[][..], Vec::as_slice)
+                })
+                .min_by_key(|indices| indices.len())
+                .unwrap_or_default();
+
+            if let Some(&index) = candidates
+                .iter()
+                .find(|&&index| backends[index].has_servers_of(route))
             {
-                Some(known) => known.merge(route),
-                None => backends.push(route.clone()),
+                backends[index].merge(route);
+                continue;
             }
+            for server in servers {
+                backends_by_server
+                    .entry(*server)
+                    .or_default()
+                    .push(backends.len());
+            }
+            backends.push(route.clone());
         }
         backends
     }

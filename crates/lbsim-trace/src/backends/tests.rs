@@ -12,7 +12,7 @@ const HAPROXY: &str = r#"192.0.2.7:4000 [24/Nov/2026:10:00:SS.100] api BACKEND/s
 const TRAEFIK: &str = r#"192.0.2.7 - - [24/Nov/2026:10:00:SS +0000] "GET /api HTTP/1.1" 200 2 "-" "AGENT" 6 "BACKEND@file" "http://ADDRESS" MSms"#;
 
 /// Lines in which the busy backend's name `api` also occurs in other fields. A table starts with its header.
-const FORMATS: [&str; 13] = [
+const FORMATS: [&str; 16] = [
     HAPROXY,
     "Nov  4 10:00:00 lb haproxy[7]: 192.0.2.7:4000 [24/Nov/2026:10:00:SS.100] api BACKEND/sN 0/0/MS 5 -- 1/1/1/1/0 0/0",
     r#"{"time":17955144SS.1,"frontend":"api","backend":"BACKEND","server":"sN","status":200,"duration_ms":MS}"#,
@@ -20,6 +20,9 @@ const FORMATS: [&str; 13] = [
     r#"{"time":17955144SS.1,"backend":{"id":N,"name":"BACKEND"},"name":"api","server":"sN","duration_ms":MS}"#,
     r#"{"time":17955144SS.1,"server":"BACKEND/sN","duration_ms":MS}"#,
     r#"{"StartUTC":"2026-11-24T10:00:SS.1Z","Duration":MS000000,"OriginDuration":1,"ServiceName":"BACKEND","ServiceAddr":"ADDRESS"}"#,
+    r#"{"time":17955144SS.1,"cluster":"BACKEND","upstream_host":"ADDRESS","duration":MS,"response_flags":"-"}"#,
+    r#"{"time":17955144SS.1,"upstream":"BACKEND","upstream_addr":"ADDRESS","request_time":0.MS}"#,
+    "backend=BACKEND time=2026-11-24T10:00:SS.1Z server=sN status=200 duration=MSms",
     TRAEFIK,
     r#"[2026-11-24T10:00:SS.100Z] "GET /api HTTP/1.1" 200 - via_upstream - "-" 0 5 MS MS "-" "AGENT" "id" "api" "ADDRESS" outbound|80||BACKEND 192.0.2.1:1 192.0.2.1:80 192.0.2.7:1 - default"#,
     r#"192.0.2.7 - - [24/Nov/2026:10:00:SS +0000] "GET /api HTTP/1.1" 200 5 "-" "AGENT" 310 0.MS [BACKEND] [] ADDRESS 5 0.MS 200 id"#,
@@ -81,7 +84,7 @@ fn run_filter(command: &str, file: &str, log: &[u8]) -> Vec<u8> {
 #[test]
 #[cfg_attr(not(unix), ignore = "needs a shell")]
 fn the_filter_keeps_exactly_one_backend_in_every_format() {
-    let idle = ("api2", 1, 6, 60, 100);
+    let idle = ("api-b", 1, 6, 60, 100);
     let busy = ("api", 2, 2, 40, 900);
     for format in FORMATS {
         let log = write_log(format, &[idle, busy]);
@@ -147,7 +150,7 @@ fn a_backend_counts_if_it_has_a_server_or_a_tenth_of_the_time() {
 
 #[test]
 fn routes_to_the_same_servers_are_one_backend() {
-    let routes = [("http", 1, 2, 20, 100), ("https", 1, 3, 20, 100)];
+    let routes = [("http", 1, 3, 20, 100), ("https", 1, 3, 20, 100)];
     let summary = summarize(write_log(TRAEFIK, &routes).as_bytes());
     assert_eq!(
         (summary.fleet.servers, summary.several_backends),
@@ -157,4 +160,19 @@ fn routes_to_the_same_servers_are_one_backend() {
     let log = write_log(TRAEFIK, &[routes[0], ("other", 2, 3, 20, 150), routes[1]]);
     let several = summarize(log.as_bytes()).several_backends.expect("two");
     assert_eq!(several.backends[0].write_condition(), "NR==1||NR==3");
+}
+
+#[test]
+fn a_route_to_a_part_of_the_servers_is_a_backend_unless_it_has_few_requests() {
+    // At random, 5 requests reach 4.5 of 20 servers, and 4 requests reach 3.7.
+    for (servers, requests, is_separate) in [
+        (18, 400, false),
+        (17, 400, true),
+        (4, 4, false),
+        (4, 5, true),
+    ] {
+        let routes = [("all", 1, 20, 100, 10), ("part", 1, servers, requests, 900)];
+        let several = summarize(write_log(TRAEFIK, &routes).as_bytes()).several_backends;
+        assert_eq!(several.is_some(), is_separate, "{requests} to {servers}");
+    }
 }

@@ -119,7 +119,7 @@ impl FieldPlace {
             }
             Self::Pair { name } => {
                 let name = to_pattern(name);
-                format!(r#"b=$0; sub(/.*[ \t]{name}=/,"",b); sub(/[ \t].*/,"",b)"#)
+                format!(r#"b=" " $0; sub(/.*[ \t]{name}=/,"",b); sub(/[ \t].*/,"",b)"#)
             }
             Self::Column { separator, number } => {
                 let separator = match separator {

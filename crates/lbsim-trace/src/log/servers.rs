@@ -2,18 +2,20 @@
 //! among which a proxy balances, and names such as `server` and `backend` mean different things in each proxy.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use super::structured::normalize_name;
-use super::{Column, Field, Fields, Part, holds_for_most, is_placeholder, split};
+use super::structured::{names_backend, normalize_name};
+use super::{
+    Column, Field, Fields, Part, Syntax, holds_for_most, is_haproxy_itself, is_placeholder, split,
+};
 
 /// The indices of the columns that hold the server and the backend.
 #[derive(Clone, Copy)]
 pub struct ServerColumns {
     /// The column of the server.
     pub server: Option<usize>,
-    /// The column called `backend`, if it holds no servers.
+    /// The column called `backend` or `upstream`, if it holds no servers.
     pub backend: Option<usize>,
 }
 
@@ -22,31 +24,46 @@ pub struct ServerColumns {
 pub fn choose(columns: &[Column], candidates: &[usize], is_web_server: bool) -> ServerColumns {
     let has_haproxy_names = columns.iter().any(|column| {
         let name = short_name(column);
-        name.starts_with("frontend") || name == "terminationstate"
+        name.starts_with("frontend")
+            || name == "terminationstate"
+            || column.values.iter().any(|value| is_haproxy_itself(value))
     });
-    let names_backend = columns
+    let has_column = |name: &str| columns.iter().any(|column| short_name(column) == name);
+    let has_upstream_ips = columns
         .iter()
-        .any(|column| matches!(&*short_name(column), "backend" | "backendname"));
+        .any(|column| short_name(column) == "upstream" && are_ips(column));
 
     let mut servers = Vec::new();
     let mut backend = None;
     for &number in candidates {
         let column = &columns[number];
+        let is_site = are_domains_of_sites(column);
         match &*short_name(column) {
             _ if are_addresses(&column.values) => servers.push(number),
             "backend" => backend = backend.or(Some(number)),
-            "server" | "servername" | "hostname" if is_web_server && are_sites(column) => {}
+            "server" | "servername" | "hostname"
+                if (is_web_server && (is_site || count_distinct(column) == 1))
+                    || (has_upstream_ips && is_site) => {}
             // Only in HAProxy is this the name of a server. Elsewhere, it is the name of a site.
-            "servername" if !names_backend => {}
+            "servername" => {
+                let is_beside_backend = has_column("backend") && (has_haproxy_names || !is_site);
+                if is_beside_backend || has_column("backendname") {
+                    servers.push(number);
+                }
+            }
             _ => servers.push(number),
         }
     }
 
-    // `hostname` beside `backend` is the proxy's own name.
-    let has_other_name = |number: &usize| short_name(&columns[*number]) != "hostname";
-    if backend.is_some() && !servers.iter().any(has_other_name) {
-        servers.clear();
-        if !has_haproxy_names {
+    // Beside `backend`, a `hostname` is the proxy's own name, and so is a name that alone never changes.
+    if let Some(number) = backend {
+        let varies = !has_haproxy_names && count_distinct(&columns[number]) > 1;
+        servers.retain(|&server| {
+            let column = &columns[server];
+            let is_constant_name = count_distinct(column) == 1 && !are_addresses(&column.values);
+            short_name(column) != "hostname" && !(varies && is_constant_name)
+        });
+        if servers.is_empty() && !has_haproxy_names {
             servers.extend(backend.take());
         }
     }
@@ -56,7 +73,17 @@ pub fn choose(columns: &[Column], candidates: &[usize], is_web_server: bool) -> 
         let column = &columns[*number];
         Reverse(are_addresses(&column.values).then(|| count_distinct(column)))
     };
-    let server = servers.into_iter().min_by_key(count_addresses);
+    let server = servers.iter().copied().min_by_key(count_addresses);
+
+    // Beside the addresses of the servers, `upstream` is the name of NGINX's `upstream` block.
+    if backend.is_none() && server.is_some_and(|number| are_addresses(&columns[number].values)) {
+        backend = servers.into_iter().find(|&number| {
+            let column = &columns[number];
+            let has_servers =
+                are_addresses(&column.values) || are_ips(column) || are_numbered(column);
+            short_name(column) == "upstream" && !has_servers
+        });
+    }
     ServerColumns { server, backend }
 }
 
@@ -85,6 +112,36 @@ pub fn infer_backend(fields: &Fields, columns: &[Column]) -> Option<Field> {
     })
 }
 
+/// Finds a named backend that precedes the timestamp in the `lines` of a text log, and so has no column.
+pub fn find_backend_before_timestamp(
+    fields: &Fields,
+    syntax: Syntax,
+    lines: &[&str],
+) -> Option<Field> {
+    let Syntax::Text(style) = syntax else {
+        return None;
+    };
+    let line = lines
+        .iter()
+        .find(|line| style.split_request(line).is_some())?;
+    let values = split::text(line, style);
+
+    let has_server = fields[Part::Server as usize].is_some();
+    let name = values[..style.find(&values)?]
+        .iter()
+        .filter_map(|value| split::name(value))
+        .find(|name| names_backend(name) || (*name == "backend" && has_server))?;
+
+    // A named field is found at any position.
+    Some(Field {
+        name: name.to_owned(),
+        number: 0,
+        inner: None,
+        unit_ns: None,
+        usual_name: None,
+    })
+}
+
 /// Returns the last segment of a column's name, in lowercase without punctuation.
 fn short_name(column: &Column) -> String {
     let (whole, _) = normalize_name(&column.name);
@@ -94,14 +151,27 @@ fn short_name(column: &Column) -> String {
     normalize_name(column.name.rsplit('.').next().unwrap_or_default()).0
 }
 
-/// Returns whether `column` could hold the names of virtual hosts: a single name, or mostly domain names.
-/// NGINX's default host is usually called `_`.
-fn are_sites(column: &Column) -> bool {
-    let is_site = |value: &str| {
-        matches!(value, "_" | "localhost")
-            || (value.contains('.') && value.parse::<IpAddr>().is_err())
-    };
-    count_distinct(column) == 1 || holds_for_most(&column.values, is_site)
+/// Returns whether `column` mostly holds the domain names of virtual hosts. NGINX's default host is usually
+/// called `_`.
+fn are_domains_of_sites(column: &Column) -> bool {
+    let is_domain = |value: &str| matches!(value, "_" | "localhost") || value.contains('.');
+    holds_for_most(&column.values, is_domain) && !are_ips(column) && !are_numbered(column)
+}
+
+/// Returns whether most values of `column` are IP addresses without a port.
+fn are_ips(column: &Column) -> bool {
+    holds_for_most(&column.values, |value| value.parse::<IpAddr>().is_ok())
+}
+
+/// Returns whether most values of `column` differ from another value only in their digits, as the servers
+/// `web1.internal` and `web2.internal` do.
+fn are_numbered(column: &Column) -> bool {
+    let stem = |value: &str| value.replace(|c: char| c.is_ascii_digit(), "");
+    let mut names: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for value in &column.values {
+        names.entry(stem(value)).or_default().insert(value);
+    }
+    holds_for_most(&column.values, |value| names[&stem(value)].len() > 1)
 }
 
 fn count_distinct(column: &Column) -> usize {

@@ -317,17 +317,36 @@ fn a_known_format_has_the_usual_name_of_its_duration_and_accepts_it() {
 #[test]
 fn a_table_is_a_log_if_it_has_a_response_time_or_a_name_of_a_proxy() {
     for (columns, is_log, stamp) in [
-        ("request_time,upstream_response_time", true, Stamp::End),
-        ("other,upstream_response_time", true, Stamp::End),
-        ("response_time_s,service_time_s", true, Stamp::Start),
-        ("other,service_time_s", false, Stamp::Start),
+        ("msec,request_time,upstream_response_time", true, Stamp::End),
+        ("time,request_time,other", true, Stamp::Start),
+        ("time,other,upstream_response_time", true, Stamp::Start),
+        ("time,response_time_s,service_time_s", true, Stamp::Start),
+        ("time,other,service_time_s", false, Stamp::Start),
     ] {
-        let text = format!("time,{columns}\n1795514400.137,0.031,0.030");
+        let text = format!("{columns}\n1795514400.137,0.031,0.030");
         let log = LogFormat::recognize(&text, &with_unit(None)).expect(columns);
         assert_eq!(
             (log.layout().has_logged_times, log.stamp),
             (is_log, stamp),
             "{columns}"
         );
+    }
+}
+
+#[test]
+fn a_unit_that_could_label_the_next_field_gives_assumed_seconds() {
+    for (end, is_assumed) in [
+        ("request_time 102.000 ms", false),
+        ("102.000 ms - 512", false),
+        ("0.102 s 200", false),
+        ("request_time 0.102 msec 1795514400.123", false),
+        ("request_time 0.102 us 192.0.2.11:80", true),
+        ("rt 0.102 us 200", true),
+        ("0.102 ms 1795514400.123", true),
+    ] {
+        let line = format!(r#"[24/Nov/2026:10:00:00 +0000] "GET /a HTTP/1.1" 200 5 {end}"#);
+        let log = LogFormat::recognize(&line, &with_unit(None)).expect(end);
+        assert_eq!(parse(&log, &line).took_ns, Some(102 * MILLISECOND), "{end}");
+        assert_eq!(log.layout().is_duration_unit_assumed, is_assumed, "{end}");
     }
 }

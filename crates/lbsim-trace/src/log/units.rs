@@ -4,7 +4,7 @@
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::builtin_formats::{has_three_decimals, is_nginx_duration, is_nginx_msec};
-use super::structured::{implied_unit, normalize_name};
+use super::structured::{implied_unit, is_status, normalize_name};
 use super::{Column, Syntax, has_ambiguous_comma, holds_for_most, unit};
 use crate::times::{is_date, unix_time_unit};
 
@@ -99,7 +99,7 @@ pub fn of_duration(
     }
 
     match find_unit_in_neighbors(columns, number) {
-        Some(ns) => Unit::Of(ns),
+        Some(unit) => unit,
         // Web servers log decimal seconds, but an application's `58.300` is often in milliseconds.
         None if has_decimals && !syntax.has_bare_date() => Unit::Of(SECOND),
         None if is_nginx_duration(columns, number) => Unit::AssumedSeconds,
@@ -109,19 +109,36 @@ pub fn of_duration(
 
 /// Returns the unit that the words around the text column at `number` give, as in `31.205 ms` or
 /// `request_time 0.031`.
-fn find_unit_in_neighbors(columns: &[Column], number: usize) -> Option<Nanos> {
-    let word_at = |number: usize| Some(columns.get(number)?.values.first()?.as_str());
+fn find_unit_in_neighbors(columns: &[Column], number: usize) -> Option<Unit> {
+    let has_nginx_label = find_nginx_label(columns, number).is_some();
+    let unit_of_label = has_nginx_label.then_some(Unit::Of(SECOND));
 
-    // NGINX writes seconds, whatever word follows them.
-    if find_nginx_label(columns, number).is_some() {
-        return Some(SECOND);
-    }
+    let next_word = columns
+        .get(number + 1)
+        .and_then(|column| column.values.first());
+    let Some((word, unit_ns)) = next_word.and_then(|word| Some((word, unit(word)?))) else {
+        return unit_of_label;
+    };
+    let Some(Column {
+        values: following, ..
+    }) = columns.get(number + 2)
+    else {
+        return Some(Unit::Of(unit_ns));
+    };
 
     // In `0.031 msec 1795514400.123`, the word is the label of NGINX's `$msec`.
-    let next_word = word_at(number + 1)?;
-    let is_label =
-        next_word.eq_ignore_ascii_case("msec") && word_at(number + 2).is_some_and(is_nginx_msec);
-    if is_label { None } else { unit(next_word) }
+    let precedes_time = holds_for_most(following, is_nginx_msec);
+    if precedes_time && word.eq_ignore_ascii_case("msec") {
+        return unit_of_label;
+    }
+
+    // In `0.031 us 200`, the word can be a unit, or the label of the upstream's status after NGINX's seconds.
+    let may_be_label = has_nginx_label || precedes_time || holds_for_most(following, is_status);
+    let may_be_seconds = holds_for_most(&columns[number].values, has_three_decimals);
+    if may_be_label && may_be_seconds && unit_ns != SECOND {
+        return Some(Unit::AssumedSeconds);
+    }
+    Some(Unit::Of(unit_ns))
 }
 
 /// Returns the word before the text column at `number`, if that is one of NGINX's names for a duration, as in
