@@ -9,7 +9,7 @@ use super::legend::{
     FEW_REQUESTS_LEGEND, GROWING_LEGEND, INTERVAL_ENDS_LEGEND, INTERVAL_LEGEND, Legend,
     NONE_SO_FAR_LEGEND,
 };
-use crate::analysis::report::{Cell, Report, Row};
+use crate::analysis::report::{Cell, Level, Report, Row};
 use crate::describe::Medium;
 use crate::describe::page_column::with_bar;
 use crate::describe::slo::NOT_RECOVERED;
@@ -164,8 +164,8 @@ impl<'a> CellFormatter<'a> {
     /// Returns the legend of the `~` on short runs. If the terminal omits their note, the legend points to that note.
     fn explain_short_runs(&self) -> &'static str {
         let mut notes = self.report.notes.iter();
-        let omits_note =
-            self.medium == Medium::Terminal && notes.any(|note| note.kind.repeats_mark());
+        let omits_note = self.medium == Medium::Terminal
+            && notes.any(|note| note.kind.repeats_mark() && note.level == Level::Note);
         match (self.report.has_short_runs_with_full_server(), omits_note) {
             (true, true) => "~ depends on the length of the run (--verbose suggests a duration)",
             (true, false) => "~ depends on the length of the run",
