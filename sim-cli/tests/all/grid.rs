@@ -144,6 +144,25 @@ fn a_sweep_file_takes_an_example_ranges_and_options() {
     );
 }
 
+/// The initial herd of 20 load balancers lasts 15 x 20 service times of 20 ms.
+#[test]
+fn the_policies_of_a_sweep_file_share_the_warm_up_that_outlasts_a_herd() {
+    let sandbox = sandbox();
+    sandbox.stdout(&format!("new fleet.toml {FLEET} --balancers 20"));
+    sandbox.write(
+        "policies.toml",
+        "base = 'fleet.toml'\nreplications = 1\naxes.policy = ['random', 'lowest_latency']",
+    );
+
+    for (options, expected) in [("", "6.0"), ("--fault crash", "3.0")] {
+        sandbox.stdout(&format!("sweep policies.toml {options} --out out"));
+        let runs = sandbox.table("out/runs.csv");
+        let warmups: Vec<_> = runs.iter().map(|run| &run["warmup_s"]).collect();
+        assert_eq!(warmups, [expected; 2], "{options}");
+        assert_eq!(runs[0]["arrived"], runs[1]["arrived"], "{options}");
+    }
+}
+
 #[test]
 fn an_axis_without_effect_is_reported() {
     let sandbox = sandbox();
