@@ -171,8 +171,8 @@ columns! {
     view_available_share: "share" = ratio(bin.view_available, bin.view_samples);
     /// Largest share of one server in the picks of a heartbeat interval that ended in this one.
     herd_share: "share" = (bin.herd_max_ppm > 0).then(|| bin.herd_max_ppm as f64 / 1e6);
-    /// Share of the servers for which two load balancers hold different reports.
-    view_divergence: "share" [Heartbeats] = ratio(bin.view_divergent, bin.view_compared);
+    /// Share of the servers for which two load balancers hold different reports; unknown unless heartbeats bring them the load.
+    view_divergence: "share" [Heartbeats] = ratio(bin.view_divergent, bin.view_compared).filter(|_| s.has_load_heartbeats());
     /// Heartbeats received, probes, load signals, health checks and packets between load balancers.
     control_messages: "packets" = bin.control.messages();
     /// Size of the `control_messages`, including headers, and of the load reports in responses.

@@ -72,10 +72,7 @@ pub(super) fn send_reply<E>(
     if reply.streamed_bytes > 0 {
         let stream = Transmission::new(reply.streamed_bytes, config.mtu_bytes.into(), 0.0);
         stream.count(context.counters);
-        context
-            .outbox
-            .streamed_packets
-            .push((to, stream.wire_packets));
+        context.outbox.streamed_packets.push((to, stream.packets));
     }
 
     for exchange in reply.messages {
