@@ -18,7 +18,7 @@ pub const FAULTS: &str = "faults";
 
 /// The scenario key that selects the [`Design`](sim_core::config::Design), which is how the load balancers learn about the
 /// servers.
-pub(crate) const DESIGN: &str = "design";
+pub const DESIGN: &str = "design";
 
 /// The documentation of every scenario key, in the order of `lbsim list keys`.
 pub static KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Study>);
