@@ -10,21 +10,29 @@ use crate::format::{join_with_and, metrics};
 
 /// The dimensions that the table or the chart of one metric leaves out. The first value of each
 /// dimension stands for all its values.
-#[derive(Default)]
-pub struct DroppedDimensions<'r>(Vec<&'r Dimension>);
+#[derive(Clone, Default)]
+pub struct DroppedDimensions<'r> {
+    dimensions: Vec<&'r Dimension>,
+    settled_points: Vec<usize>,
+}
 
 impl<'r> DroppedDimensions<'r> {
     /// Finds the dimensions of the grid's rows along which all points print the same value of `metric`
-    /// with the same confidence interval. `annotations` returns whatever else the caller shows about
-    /// a point, such as its marks, which must be equal too.
+    /// with the same confidence interval and verdict. For a latency, the error rates must be equal too.
     ///
     /// A dimension stays if the sweep excludes one of its points. All dimensions stay if some point has
     /// only a bound or has failed runs, because the true values may then differ, or if the grid has no
     /// columns.
-    pub fn find<T: PartialEq>(
+    pub fn find(report: &'r Report, metric: &Metric) -> Self {
+        Self::find_beside(report, metric, |_| ())
+    }
+
+    /// Like [`Self::find`], for a table with further columns. `other_cells` returns what these columns show about
+    /// a row, which must be equal too.
+    pub fn find_beside<T: PartialEq>(
         report: &'r Report,
         metric: &Metric,
-        annotations: impl Fn(usize) -> T,
+        other_cells: impl Fn(&Row) -> T,
     ) -> Self {
         let grid = &report.grid;
         let is_measured =
@@ -34,36 +42,77 @@ impl<'r> DroppedDimensions<'r> {
         }
 
         let appearance = |point: &usize| {
-            let value = metrics::format_with_spread(&report.rows[*point], metric);
-            (value, annotations(*point))
+            let row = &report.rows[*point];
+            (
+                metrics::format_with_spread(row, metric),
+                metrics::describe_errors_of_latency(row, metric),
+                row.cell(metric)
+                    .map(|cell| cell.is_marked_for_few_requests()),
+                report.find_decided_verdict(*point, metric),
+                other_cells(row),
+            )
         };
-        let mut dropped = Vec::new();
+        let mut dimensions = Vec::new();
         for dimension in &grid.rows {
             let are_copies = |points: &Vec<usize>| {
                 points.len() == dimension.values.len()
                     && common(points.iter().map(appearance)).is_some()
             };
             if grid.groups_along(dimension).iter().all(are_copies) {
-                dropped.push(dimension);
+                dimensions.push(dimension);
             }
         }
-        Self(dropped)
+
+        let mut dropped = Self {
+            dimensions,
+            settled_points: Vec::new(),
+        };
+        dropped.settled_points = dropped.find_settled_points(report);
+        dropped
+    }
+
+    /// Computes [`Self::settled_points`].
+    fn find_settled_points(&self, report: &Report) -> Vec<usize> {
+        let mut kept: Vec<_> = report.grid.dimensions().collect();
+        kept.retain(|dimension| !self.contains(dimension));
+        let needs_longer_times = |point: &usize| {
+            let row = &report.rows[*point];
+            row.is_too_short() || row.times_after_herd.is_some()
+        };
+
+        let mut settled = Vec::new();
+        for copies in report.grid.groups_by(&kept) {
+            if !copies.iter().all(needs_longer_times) {
+                settled.extend(copies.into_iter().filter(needs_longer_times));
+            }
+        }
+        settled
+    }
+
+    /// Returns the points that would get a mark for the length of their runs, but whose value is confirmed by
+    /// a point without such a mark that differs only in the dropped dimensions.
+    pub fn settled_points(&self) -> &[usize] {
+        &self.settled_points
     }
 
     /// Returns whether `dimension` is left out.
     pub fn contains(&self, dimension: &Dimension) -> bool {
-        self.0.iter().any(|dropped| dropped.key == dimension.key)
+        self.dimensions
+            .iter()
+            .any(|dropped| dropped.key == dimension.key)
     }
 
     /// Returns whether `point` is shown, because it has the first value of each dropped dimension.
     pub fn keeps_point(&self, point: usize) -> bool {
-        self.0.iter().all(|dropped| dropped.positions[point] == 0)
+        self.dimensions
+            .iter()
+            .all(|dropped| dropped.positions[point] == 0)
     }
 
     /// Returns a remark such as `the same for every policy`, or `None` if nothing is left out.
     pub fn describe(&self, report: &Report) -> Option<String> {
         let name = |dimension: &&Dimension| labels::singular_axis(report, dimension);
-        let names: Vec<String> = self.0.iter().map(name).collect();
+        let names: Vec<String> = self.dimensions.iter().map(name).collect();
         (!names.is_empty()).then(|| format!("the same for every {}", join_with_and(&names)))
     }
 }
@@ -79,7 +128,7 @@ mod tests {
     fn describe(header: &str, runs: &str) -> String {
         let csv = format!("{header},latency_ms_p99,success_rate,unfinished_ms_min {runs}");
         let report = Report::new(&results_from_csv(&csv.replace(' ', "\n")));
-        let dropped = DroppedDimensions::find(&report, MetricId::LatencyMsP99.metric(), |_| ());
+        let dropped = DroppedDimensions::find(&report, MetricId::LatencyMsP99.metric());
         dropped.describe(&report).unwrap_or_default()
     }
 
@@ -104,6 +153,19 @@ mod tests {
             };
             assert_eq!(describe("x,policy", runs), expected, "{runs}");
         }
+    }
+
+    #[test]
+    fn a_short_run_keeps_no_dimension_and_loses_its_mark_if_a_long_run_gives_the_same_value() {
+        let csv = "x,policy,latency_ms_p99\n1,a,5\n1,b,5\n2,a,7\n2,b,7";
+        let mut report = Report::new(&results_from_csv(csv));
+        for point in [0, 2, 3] {
+            report.rows[point].suggested_duration_ns = Some(1);
+        }
+
+        let dropped = DroppedDimensions::find(&report, MetricId::LatencyMsP99.metric());
+        assert!(!dropped.keeps_point(1));
+        assert_eq!(dropped.settled_points(), [0]);
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Formats the values of a metric as the cells of a column, and collects the legend of their marks.
 
-use lbsim_runner::results::censor::NoResponse;
 use lbsim_runner::results::slo::{self, SloVerdict};
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::Interval;
@@ -9,8 +8,10 @@ use super::legend::{
     FEW_REQUESTS_LEGEND, GROWING_LEGEND, INTERVAL_ENDS_LEGEND, INTERVAL_LEGEND, Legend,
     NONE_SO_FAR_LEGEND,
 };
-use crate::analysis::report::{Cell, Level, Report, Row};
+use crate::analysis::report::{Cell, Report, Row};
+use crate::analysis::verdict::{SuggestedTimes, suggest_longer_times};
 use crate::describe::Medium;
+use crate::describe::commands::format_times;
 use crate::describe::page_column::with_bar;
 use crate::describe::slo::NOT_RECOVERED;
 use crate::format::metrics::{self, TrafficUnit};
@@ -25,6 +26,9 @@ pub(super) struct CellStyle<'a> {
     pub has_spread: bool,
     /// Whether a cell gets the mark `~` if its runs are too short to trust.
     pub marks_short_runs: bool,
+    /// The points that get no mark for their run length. See
+    /// [`DroppedDimensions::settled_points`](crate::describe::dropped_dimensions::DroppedDimensions::settled_points).
+    pub settled_points: &'a [usize],
     /// Whether a cell gets the mark `?` if the verdict on the whole SLO is unclear.
     pub marks_unclear: bool,
     /// The unit of network traffic that the title names. If `None`, each cell of traffic names its own.
@@ -37,6 +41,7 @@ impl<'a> CellStyle<'a> {
             metric,
             has_spread,
             marks_short_runs: false,
+            settled_points: &[],
             marks_unclear: false,
             traffic_unit: None,
         }
@@ -48,14 +53,34 @@ pub(super) struct CellFormatter<'a> {
     report: &'a Report,
     medium: Medium,
     legend: Legend,
+    /// The meaning of `~` if the runs are too short.
+    short_runs_legend: String,
+    /// The meaning of `~` if a fault starts in the initial herd.
+    herd_legend: String,
 }
 
 impl<'a> CellFormatter<'a> {
     pub(super) fn new(report: &'a Report, medium: Medium) -> Self {
+        let short_runs = if report.has_short_runs_with_full_server() {
+            "~ depends on the length of the run"
+        } else {
+            "~ runs too short"
+        };
+        let herd = "~ the fault starts in the initial herd";
+        let explain = |meaning: &str, suggest: Suggest| match combine_suggestions(report, suggest) {
+            // The page has room for the notes, which suggest the times.
+            Some(times) if medium == Medium::Terminal => {
+                format!("{meaning}; try {}", format_times(times))
+            }
+            _ => meaning.to_owned(),
+        };
+
         Self {
             report,
             medium,
             legend: Legend::default(),
+            short_runs_legend: explain(short_runs, suggest_longer_times),
+            herd_legend: explain(herd, |row| row.times_after_herd),
         }
     }
 
@@ -115,7 +140,7 @@ impl<'a> CellFormatter<'a> {
             metrics::format_cell(style.metric, cell.map(Cell::without_half_width))
         };
 
-        let marks = self.mark_cell(row, style);
+        let marks = self.mark_cell(point, style);
 
         if let Some(cell) = cell {
             self.explain_notation(cell);
@@ -141,37 +166,27 @@ impl<'a> CellFormatter<'a> {
         }
     }
 
-    /// Returns the marks of a cell in `row`, such as `?~`, and records them for the legend.
-    fn mark_cell(&mut self, row: &Row, style: CellStyle<'_>) -> String {
-        let mut symbols = String::new();
-        if style.marks_unclear && row.slo.verdict == Some(SloVerdict::Unclear) {
-            symbols.push('?');
-            self.legend.add("? unclear verdict");
-        }
-        if style.marks_short_runs && row.is_too_short() {
-            symbols.push('~');
-            self.legend.add(self.explain_short_runs());
-        } else if row
-            .cell(style.metric)
-            .is_some_and(|cell| cell.is_marked_for_few_requests())
-        {
-            symbols.push('~');
-            self.legend.add(FEW_REQUESTS_LEGEND);
-        }
-        symbols
-    }
+    /// Returns the mark of the cell of `point`, such as `~`, and records it for the legend. A cell gets at most one
+    /// mark, because the advice on an unclear verdict covers the length of its runs.
+    fn mark_cell(&mut self, point: usize, style: CellStyle<'_>) -> String {
+        let row = &self.report.rows[point];
+        let is_settled = style.settled_points.contains(&point);
+        let cell = row.cell(style.metric);
 
-    /// Returns the legend of the `~` on short runs. If the terminal omits their note, the legend points to that note.
-    fn explain_short_runs(&self) -> &'static str {
-        let mut notes = self.report.notes.iter();
-        let omits_note = self.medium == Medium::Terminal
-            && notes.any(|note| note.kind.repeats_mark() && note.level == Level::Note);
-        match (self.report.has_short_runs_with_full_server(), omits_note) {
-            (true, true) => "~ depends on the length of the run (--verbose suggests a duration)",
-            (true, false) => "~ depends on the length of the run",
-            (false, true) => "~ runs too short (--verbose suggests a duration)",
-            (false, false) => "~ runs too short",
-        }
+        let (mark, meaning) = if style.marks_unclear && row.slo.verdict == Some(SloVerdict::Unclear)
+        {
+            ("?", "? unclear verdict")
+        } else if row.is_distorted_by_herd(style.metric) && !is_settled {
+            ("~", &*self.herd_legend)
+        } else if style.marks_short_runs && row.is_too_short() && !is_settled {
+            ("~", &*self.short_runs_legend)
+        } else if cell.is_some_and(|cell| cell.is_marked_for_few_requests()) {
+            ("~", FEW_REQUESTS_LEGEND)
+        } else {
+            return String::new();
+        };
+        self.legend.add(meaning);
+        mark.to_owned()
     }
 
     /// Adds to the legend how to read `cell`, if its value is not a plain number.
@@ -189,9 +204,6 @@ impl<'a> CellFormatter<'a> {
         }
         if cell.range.is_some() {
             self.legend.add("count: mean (range)");
-        }
-        if cell.no_response == Some(NoResponse::MostFailed) {
-            self.legend.add("most fail (latency of the rest)");
         }
     }
 
@@ -225,9 +237,28 @@ impl<'a> CellFormatter<'a> {
     }
 }
 
+/// A function that suggests better times for the runs of a row, if it needs any.
+type Suggest = fn(&Row) -> Option<SuggestedTimes>;
+
+/// Returns times that are long enough for all rows for which `suggest` has any. Rows that miss their SLO count
+/// only if no other row needs longer times, because a search would otherwise ask for the times of its most overloaded point.
+fn combine_suggestions(report: &Report, suggest: Suggest) -> Option<SuggestedTimes> {
+    let longer = |a: SuggestedTimes, b: SuggestedTimes| SuggestedTimes {
+        duration_ns: a.duration_ns.max(b.duration_ns),
+        warmup_ns: a.warmup_ns.max(b.warmup_ns),
+    };
+    let rows = report.rows.iter();
+    let undecided = rows
+        .clone()
+        .filter(|row| row.slo.verdict != Some(SloVerdict::Missed));
+
+    let for_undecided = undecided.filter_map(suggest).reduce(longer);
+    for_undecided.or_else(|| rows.filter_map(suggest).reduce(longer))
+}
+
 /// Returns the index in `metrics` of the metric that gets the mark `~`, because runs that are too short
 /// distort it: the p99 after an incident, or else the first latency, or else the first metric.
-pub(super) fn find_short_run_metric(metrics: &[&Metric]) -> usize {
+pub fn find_short_run_metric(metrics: &[&Metric]) -> usize {
     let rank = |index: &usize| match metrics[*index].id {
         MetricId::AfterwardLatencyMsP99 => 0,
         id if id.error_rate_of_latency().is_some() => 1,

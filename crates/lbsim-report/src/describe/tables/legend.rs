@@ -1,8 +1,6 @@
 //! The legend of the tables, which explains the marks in their cells, such as `±` and `>`, and the row
 //! that shows the lower bound.
 
-use sim_core::util::format::unique;
-
 use crate::describe::Medium;
 use crate::format::style;
 
@@ -24,19 +22,21 @@ pub(super) const INTERVAL_ENDS_LEGEND: &str = "percentile: estimate (95% confide
 
 /// The meanings of the marks that some tables use, such as `~ runs too short`.
 #[derive(Default)]
-pub(super) struct Legend(Vec<&'static str>);
+pub(super) struct Legend(Vec<String>);
 
 impl Legend {
     /// Adds the meaning of a mark. The legend shows each meaning once, however often it is added.
-    pub(super) fn add(&mut self, meaning: &'static str) {
-        self.0.push(meaning);
+    pub(super) fn add(&mut self, meaning: &str) {
+        if !self.0.iter().any(|known| known == meaning) {
+            self.0.push(meaning.to_owned());
+        }
     }
 
     /// Lays out the legend, with as many entries on each line as fit into `width` characters.
     pub(super) fn to_lines(&self, width: usize) -> Vec<String> {
         const GAP: &str = "   ";
 
-        let mut entries = unique(self.0.iter().copied());
+        let mut entries = Vec::from_iter(self.0.iter().map(String::as_str));
         entries.sort_unstable();
         let mut lines: Vec<String> = Vec::new();
         for entry in entries {

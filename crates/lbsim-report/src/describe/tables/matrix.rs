@@ -99,7 +99,7 @@ impl<'a> Builder<'a> {
                 ..CellStyle::new(metric, !report.metrics.is_supporting(metric))
             };
 
-            let dropped = self.find_dropped_dimensions(style, is_first);
+            let dropped = self.find_dropped_dimensions(metric, is_first);
             let mut rows: Vec<_> = report.grid.cells.iter().map(Vec::as_slice).collect();
             rows.retain(|row| {
                 row.iter()
@@ -139,29 +139,18 @@ impl<'a> Builder<'a> {
         Matrices { tables, has_room }
     }
 
-    /// Finds the dimensions whose rows would be copies in a matrix with `style`. With `has_summary`, the
+    /// Finds the dimensions whose rows would be copies in the matrix of `metric`. With `has_summary`, the
     /// rows must also agree in what [`summarize_rows`] shows.
-    fn find_dropped_dimensions(
-        &self,
-        style: CellStyle<'_>,
-        has_summary: bool,
-    ) -> DroppedDimensions<'a> {
+    fn find_dropped_dimensions(&self, metric: &Metric, has_summary: bool) -> DroppedDimensions<'a> {
         let report = self.report;
-        // A search has a result for each row of the grid.
-        if has_summary && report.capacity.is_some() {
-            return DroppedDimensions::default();
+        if !has_summary {
+            DroppedDimensions::find(report, metric)
+        } else if report.capacity.is_some() {
+            // A search has a result for each row of the grid.
+            DroppedDimensions::default()
+        } else {
+            DroppedDimensions::find_beside(report, metric, list_summarized_texts)
         }
-
-        DroppedDimensions::find(report, style.metric, |point| {
-            let row = &report.rows[point];
-            (
-                style.marks_short_runs && row.is_too_short(),
-                row.cell(style.metric)
-                    .is_some_and(|cell| cell.is_marked_for_few_requests()),
-                report.find_decided_verdict(point, style.metric),
-                has_summary.then(|| list_summarized_texts(row)),
-            )
-        })
     }
 
     /// Builds the table of `matrix`. If the table is too wide, the name of the axis moves above the
@@ -234,6 +223,10 @@ impl<'a> Builder<'a> {
     ) -> Table {
         let report = self.report;
         let axis = matrix.axis;
+        let style = CellStyle {
+            settled_points: matrix.dropped.settled_points(),
+            ..style
+        };
         let bounds_ms = report.lower_bounds_ms(style.metric);
         let mut columns = label_matrix_rows(report, &matrix.dropped, bounds_ms.is_some());
         let label_count = columns.len();

@@ -13,6 +13,7 @@ mod matrix;
 mod row_summary;
 mod status;
 
+pub use self::cells::find_short_run_metric;
 pub use self::details::{all_metrics, policies, request_classes};
 pub use self::legend::{FEW_REQUESTS_LEGEND, GROWING_LEGEND, LOWER_BOUND, LOWER_BOUND_LEGEND};
 use self::matrix::Matrices;

@@ -2,6 +2,7 @@
 
 use lbsim_runner::results::slo::SloVerdict;
 use sim_core::metrics::MetricId;
+use sim_core::util::time::SECOND;
 
 use super::legend::INTERVAL_LEGEND;
 use super::*;
@@ -78,6 +79,33 @@ fn a_count_of_the_whole_run_says_that_it_includes_the_warmup() {
             let text = print(&format!("x,policy,{} {runs}", id.name()), id, 100);
             assert_eq!(text.contains(WITH_WARMUP), id != MetricId::Errors, "{text}");
         }
+    }
+}
+
+/// The herd of 100 load balancers lasts 15 s, and the run 100 s.
+#[test]
+fn the_legend_of_a_mark_suggests_the_times() {
+    let herd = "policy = 'lowest_latency'\nbalancers.count = 100\nfaults = [{ crash = {} }]";
+    for (changes, suggested_s, expected) in [
+        (
+            "",
+            [500, 2_000],
+            "~ runs too short; try --duration 2000s --warmup 200s",
+        ),
+        (
+            herd,
+            [0, 0],
+            "~ the fault starts in the initial herd; try --duration 115s --warmup 15s",
+        ),
+    ] {
+        let point = point(changes, &[(MetricId::LatencyMsP99, 9.0)]);
+        let mut report = Report::new(&test_points::results(vec![point; 2]));
+        for (row, seconds) in report.rows.iter_mut().zip(suggested_s) {
+            row.suggested_duration_ns = (seconds > 0).then_some(seconds * SECOND);
+        }
+
+        let footnotes = results(&report, false, 100).remove(0).footnotes;
+        assert_eq!(footnotes, [expected]);
     }
 }
 

@@ -16,9 +16,8 @@ use crate::format::{append_remarks, metrics, number};
 /// as the policies at one fleet size, form a group.
 pub(super) fn build(values: &MetricValues<'_>) -> BarChart {
     let report = values.report;
-    let dropped = values.find_dropped_dimensions();
-    let remarks = values.list_remarks(&dropped);
-    let (overlay, within) = Overlay::for_bars(report, dropped);
+    let remarks = values.list_remarks();
+    let (overlay, within) = Overlay::for_bars(report, values.dropped.clone());
 
     let mut groups = Vec::new();
     for mut points in overlay.groups() {

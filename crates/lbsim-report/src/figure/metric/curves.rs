@@ -47,9 +47,8 @@ impl<'r> CurveAxis<'r> {
 pub(super) fn build(values: &MetricValues<'_>, axis: CurveAxis<'_>) -> LabeledChart {
     let report = values.report;
     let (x, places) = horizontal_axis(report, axis);
-    let dropped = values.find_dropped_dimensions();
-    let mut remarks = values.list_remarks(&dropped);
-    let overlay = Overlay::for_curves(report, dropped);
+    let mut remarks = values.list_remarks();
+    let overlay = Overlay::for_curves(report, values.dropped.clone());
     let bounds_ms = report.lower_bounds_ms(values.metric).unwrap_or_default();
 
     let line_dimensions = overlay.line_dimensions();

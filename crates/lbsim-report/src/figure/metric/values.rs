@@ -2,26 +2,16 @@
 
 use lbsim_runner::results::censor::NoResponse;
 use lbsim_runner::results::slo::Limit;
-use sim_core::metrics::{Metric, MetricId};
+use sim_core::metrics::Metric;
 
 use crate::analysis::report::{Report, Row};
 use crate::describe::dropped_dimensions::DroppedDimensions;
-use crate::describe::tables::GROWING_LEGEND;
+use crate::describe::tables::{GROWING_LEGEND, find_short_run_metric};
 use crate::describe::{common, labels};
 use crate::figure::lines::{Mark, Sample};
 use crate::figure::scale::Extent;
 use crate::format::join_truncated;
 use crate::format::metrics::{self, TrafficUnit, WITH_WARMUP};
-
-/// The metrics that get no mark if the runs are too short, because they need no time for the queues to
-/// settle. The errors and the downtime of an incident do not rest on the time afterward.
-const INDEPENDENT_OF_QUEUES: [MetricId; 5] = [
-    MetricId::Errors,
-    MetricId::DowntimeS,
-    MetricId::DetectionMsMean,
-    MetricId::FalseFailuresTotal,
-    MetricId::ControlBytesPerS,
-];
 
 /// The values of one metric at all points, in the unit of the chart's axis, with their caveats.
 pub(super) struct MetricValues<'a> {
@@ -34,6 +24,11 @@ pub(super) struct MetricValues<'a> {
     /// The SLO limit that the user set and that applies to the metric, in the unit of the axis.
     /// `None` unless all points have the same limit.
     pub limit: Option<f64>,
+    /// The dimensions whose lines or bars would be copies of each other.
+    pub dropped: DroppedDimensions<'a>,
+    /// Whether a value gets a mark if its runs are too short. That holds for the metric that the tables mark, and
+    /// for any latency.
+    marks_short_runs: bool,
 }
 
 impl<'a> MetricValues<'a> {
@@ -55,12 +50,16 @@ impl<'a> MetricValues<'a> {
             _ => None,
         };
         let limit = common(report.rows.iter().map(limit_of)).flatten();
+        let charted = report.metrics.charted();
+        let is_marked_in_tables = charted[find_short_run_metric(&charted)].name == metric.name;
         Self {
             report,
             metric,
             factor,
             axis_title,
             limit,
+            dropped: DroppedDimensions::find(report, metric),
+            marks_short_runs: is_marked_in_tables || metric.id.is_latency(),
         }
     }
 
@@ -84,7 +83,10 @@ impl<'a> MetricValues<'a> {
         if have_most_failed || self.metric.id.is_latency() && row.exceeds_error_limit {
             sample.marks.push(Mark::Errors);
         }
-        if row.is_too_short() && !INDEPENDENT_OF_QUEUES.contains(&self.metric.id) {
+        let is_settled = self.dropped.settled_points().contains(&point);
+        if row.is_distorted_by_herd(self.metric) && !is_settled {
+            sample.marks.push(Mark::FaultInHerd);
+        } else if self.marks_short_runs && row.is_too_short() && !is_settled {
             let has_full_server = self.report.has_short_runs_with_full_server();
             sample.marks.push(Mark::TooShort { has_full_server });
         } else if cell.is_marked_for_few_requests() {
@@ -152,36 +154,17 @@ impl<'a> MetricValues<'a> {
         notes
     }
 
-    /// Finds the dimensions whose lines or bars would be copies of each other.
-    pub(super) fn find_dropped_dimensions(&self) -> DroppedDimensions<'a> {
-        DroppedDimensions::find(self.report, self.metric, |point| {
-            let errors = self.describe_errors(&self.report.rows[point]);
-            (self.sample(point, 0.0).marks, errors)
-        })
-    }
-
     /// Lists what a reader must know about the chart besides its title.
-    pub(super) fn list_remarks(&self, dropped: &DroppedDimensions<'_>) -> Vec<String> {
+    pub(super) fn list_remarks(&self) -> Vec<String> {
         let warmup = metrics::includes_warmup(self.metric).then(|| WITH_WARMUP.to_owned());
         warmup
             .into_iter()
-            .chain(dropped.describe(self.report))
+            .chain(self.dropped.describe(self.report))
             .collect()
     }
 
-    /// Returns a text such as `10% errors` if the metric is a latency, and some of the requests that
-    /// it covers have failed. A policy that rejects requests would otherwise look best.
+    /// Returns [`metrics::describe_errors_of_latency`] for the metric of the chart.
     pub(super) fn describe_errors(&self, row: &Row) -> Option<String> {
-        let id = self.metric.id.error_rate_of_latency()?;
-        let errors = match self.metric.scope {
-            Some(class) => id.in_scope(class).metric(),
-            // A row without an incident shows the latency of its whole run.
-            None if row.downtime.is_none() => MetricId::ErrorRate.metric(),
-            None => id.metric(),
-        };
-
-        let rate = row.cell(errors)?.estimate;
-        let text = metrics::format_error_rate(rate.mean, rate.is_lower_bound);
-        (rate.mean > 0.0).then(|| format!("{text} errors"))
+        metrics::describe_errors_of_latency(row, self.metric)
     }
 }
