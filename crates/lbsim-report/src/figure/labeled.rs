@@ -1,4 +1,4 @@
-//! Draws a line chart in which each line ends in its name and its last value, so that a reader needs
+//! Draws a line chart in which each line ends in its name, and perhaps its last value, so that a reader needs
 //! no legend. The labels stand to the right of the last plot of each row.
 
 use std::iter::once;
@@ -8,7 +8,7 @@ use super::lines::{
     PageLayout, PagePlot, PageRow, SWATCH_WIDTH, count_columns, draw_swatch,
 };
 use super::svg::{
-    BOLD_WIDTH_FACTOR, CHARACTER_WIDTH, Canvas, LINE_HEIGHT, PADDING, Panel, SOFT_INK, text_width,
+    BOLD_WIDTH_FACTOR, CHARACTER_WIDTH, Canvas, LINE_HEIGHT, PADDING, Panel, text_width,
 };
 use crate::format::{append_remarks, break_line, style};
 
@@ -22,8 +22,6 @@ const USUAL_LABEL_WIDTH: f64 = 290.0;
 const MAX_LABEL_CHARACTERS: usize = 42;
 /// The distance from the edge of a plot to the text of a label, which leaves room for the swatch.
 const TEXT_INDENT: f64 = SWATCH_WIDTH + 2.0 * CHARACTER_WIDTH;
-/// Stands above the labels of a row with several plots, because their values hold only for the last plot.
-const LABELS_HEADING: &str = "In the last plot:";
 
 /// A line chart whose lines are labeled at their ends. Its title must name the vertical axis.
 pub(super) struct LabeledChart {
@@ -130,7 +128,7 @@ impl LabeledChart {
 
             let mut label_width = match columns {
                 1 => USUAL_LABEL_WIDTH,
-                _ => CHARACTER_WIDTH + text_width(LABELS_HEADING),
+                _ => 0.0,
             };
             let mut plot_height = PLOT_HEIGHT;
             for labels in rows.iter().map(|row| list_labels(row)) {
@@ -192,12 +190,6 @@ impl Layout<'_> {
             } else {
                 let top = self.frame.measure_header(row);
                 panel.canvas.place(&self.draw_labels(row), panel.right, top);
-                if row.len() > 1 {
-                    let position = (panel.right + CHARACTER_WIDTH, top - LINE_HEIGHT + 5.0);
-                    panel
-                        .canvas
-                        .text(position, &format!("fill=\"{SOFT_INK}\""), LABELS_HEADING);
-                }
                 panel.right += self.label_width;
             }
             panels.push(panel);
@@ -243,12 +235,14 @@ impl<'c> Label<'c> {
         let value = &*line.last_value;
         let mut texts = Vec::new();
         if !line.label.is_empty() {
-            for part in break_line(&format!("{}:", line.label), MAX_LABEL_CHARACTERS) {
+            let colon = if value.is_empty() { "" } else { ":" };
+            for part in break_line(&format!("{}{colon}", line.label), MAX_LABEL_CHARACTERS) {
                 texts.push((part, ""));
             }
         }
 
         match texts.last_mut() {
+            _ if value.is_empty() => {}
             Some((name, bold))
                 if style::width(name) + style::width(value) < MAX_LABEL_CHARACTERS =>
             {
@@ -409,14 +403,6 @@ mod tests {
             );
             let lengths: Vec<_> = chart.lay_out().rows.iter().map(|row| row.len()).collect();
             assert_eq!(lengths, expected);
-        }
-    }
-
-    #[test]
-    fn the_labels_of_several_plots_say_to_which_plot_they_belong() {
-        for (plot_count, expected) in [(1, false), (2, true)] {
-            let chart = build_chart("title", &vec![vec!["a".to_owned()]; plot_count]);
-            assert_eq!(chart.draw().canvas.0.contains(LABELS_HEADING), expected);
         }
     }
 

@@ -54,8 +54,9 @@ impl<'a> Overlay<'a> {
     /// Creates the layout of a chart whose horizontal axis is the columns of the grid, so that what is
     /// compared shares a plot.
     ///
-    /// The colors go to the policy, or else to the design, other names, or the number with the most
-    /// values. A second dimension gets dashes if the plot stays readable. The rest get separate plots.
+    /// Of two dimensions, the one with more values gets the colors, which needs the fewest plots. In a tie, and among
+    /// more dimensions, the colors go to the policy or the design, or else to other names, or else to a number. A second
+    /// dimension gets dashes if the plot stays readable. The rest get separate plots.
     pub(super) fn for_curves(report: &'a Report, dropped: DroppedDimensions<'a>) -> Self {
         let mut plots: Vec<_> = report.grid.rows.iter().collect();
         plots.retain(|dimension| !dropped.contains(dimension));
@@ -63,10 +64,11 @@ impl<'a> Overlay<'a> {
         let mut candidates = plots.clone();
         candidates.sort_by_key(|dimension| {
             Reverse((
-                dimension.is_policy(),
+                (plots.len() == 2).then_some(dimension.values.len()),
                 dimension.is_alternative(),
                 dimension.numbers.is_none(),
                 dimension.values.len(),
+                dimension.is_policy(),
             ))
         });
         let mut overlay = Self {
@@ -121,6 +123,11 @@ impl<'a> Overlay<'a> {
     /// Returns the dimensions in which the lines of one plot differ.
     pub(super) fn line_dimensions(&self) -> Vec<&'a Dimension> {
         self.colors.into_iter().chain(self.dashes).collect()
+    }
+
+    /// Returns whether the chart has more than one plot.
+    pub(super) const fn has_several_plots(&self) -> bool {
+        !self.plots.is_empty()
     }
 
     /// Returns the points of each plot.

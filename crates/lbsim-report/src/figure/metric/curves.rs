@@ -100,6 +100,12 @@ fn measured_line(
     places: &[f64],
 ) -> Line {
     let sample = |point: &usize| values.sample(*point, places[axis.positions[*point]]);
+    let samples = points.iter().map(sample).collect();
+    let line = overlay.line(points[0], LineKind::Measured, samples);
+    // Several plots share one label, which therefore cannot have a value.
+    if overlay.has_several_plots() {
+        return line;
+    }
 
     // The label stands beside the last value. A later point without one matters only if requests fail there.
     let has_label = |point: &&usize| {
@@ -112,11 +118,7 @@ fn measured_line(
         .unwrap_or(&points[points.len() - 1]);
     Line {
         last_value: describe_last_value(values, *last, axis),
-        ..overlay.line(
-            points[0],
-            LineKind::Measured,
-            points.iter().map(sample).collect(),
-        )
+        ..line
     }
 }
 
@@ -257,7 +259,8 @@ mod tests {
             (2, &POLICIES[..3], 1),
             (3, &POLICIES[..2], 1),
             (2, &POLICIES, 2),
-            (4, &POLICIES[..2], 4),
+            (4, &POLICIES[..2], 2),
+            (3, &POLICIES, 3),
             (4, &POLICIES[..1], 1),
             (2, &["adaptive", "adaptive(a=1)"], 2),
         ] {
@@ -284,6 +287,26 @@ mod tests {
                 .filter(|line| line.label.contains(colored));
             let colors = unique(lines.map(|line| line.stroke.color));
             assert_eq!(colors, [strokes(&[colored])[colored].color]);
+        }
+    }
+
+    #[test]
+    fn of_two_dimensions_the_one_with_more_values_gets_the_colors() {
+        let designs = ["broadcast", "gossip", "subsets", "registry"];
+        for (policy_count, titles) in [(3, &POLICIES[..3]), (4, &designs)] {
+            let chart = chart_grid("design", &designs, &POLICIES[..policy_count]);
+            let found: Vec<_> = chart.facets.iter().map(|facet| &*facet.title).collect();
+            assert_eq!(found, titles);
+        }
+    }
+
+    #[test]
+    fn a_line_has_a_value_in_its_label_only_if_the_chart_has_one_plot() {
+        for (policy_count, has_value) in [(3, true), (4, false)] {
+            let chart = chart_grid("y", &["1", "2"], &POLICIES[..policy_count]);
+            for line in chart.facets.lines() {
+                assert_eq!(!line.last_value.is_empty(), has_value, "{policy_count}");
+            }
         }
     }
 

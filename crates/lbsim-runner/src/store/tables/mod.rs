@@ -60,8 +60,8 @@ pub const SIZE_KEYS: [KeyColumn; 2] = [
 
 /// The columns that directly follow the axes in `points.csv` and `runs.csv`, if the file has them.
 const LEADING_KEYS: [&str; 3] = ["policy", "replication", "slo"];
-/// The metrics that follow [`LEADING_KEYS`]. Their intervals come later, because a data frame shows
-/// only its first few columns.
+/// The metrics that follow [`LEADING_KEYS`] and the metrics of the screen. Their intervals come later, because a
+/// data frame shows only its first few columns.
 const LEADING_METRICS: [MetricId; 5] = [
     MetricId::LatencyMsP99,
     MetricId::LatencyMsMean,
@@ -196,16 +196,24 @@ impl<'w> Table<'w> {
     }
 
     /// Starts a table in which the policy and the main results directly follow the axes. `names`
-    /// are all columns but the axes, in the order in which [`Self::write_row`] gets their cells.
+    /// are all columns but the axes, in the order in which [`Self::write_row`] gets their cells. The
+    /// `shown` metrics lead the results.
     ///
     /// # Errors
     /// Fails if writing to `out` fails.
     pub fn with_results_first(
         axes: Axes,
+        shown: &[&Metric],
         names: &[String],
         out: &'w mut dyn Write,
     ) -> io::Result<Self> {
-        let leading = [&LEADING_KEYS[..], &LEADING_METRICS.map(MetricId::name)].concat();
+        let shown_names: Vec<_> = shown
+            .iter()
+            .map(|metric| column_name(metric.name))
+            .collect();
+        let mut leading = LEADING_KEYS.to_vec();
+        leading.extend(shown_names.iter().map(String::as_str));
+        leading.extend(LEADING_METRICS.map(MetricId::name));
         Self::start(axes, &leading, names, out)
     }
 
@@ -322,7 +330,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let metrics = results.without_unused(results.all_metrics());
     let keys = [&SIZE_KEYS[..], &RUN_KEYS].concat();
     let names = column_names(&keys, &metrics, &POINT_SUFFIXES[..1]);
-    let mut table = Table::with_results_first(Axes::of(results), &names, out)?;
+    let mut table = Table::with_results_first(Axes::of(results), &[], &names, out)?;
 
     for (number, point) in results.points.iter().enumerate() {
         let point_cells = identifying_cells(&point.study.name, &point.scenario, &point.policy);
