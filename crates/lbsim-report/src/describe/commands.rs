@@ -5,11 +5,9 @@ use lbsim_runner::study::Assignment;
 use lbsim_runner::sweep::league::{Candidate, LeagueEntry};
 use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::overrides::UNSET;
-use sim_core::settings::units::format_duration;
 use sim_core::util::format::shell_quote;
 
 use crate::analysis::experiments::{Experiment, Group, Intervention};
-use crate::analysis::verdict::SuggestedTimes;
 use crate::format::number;
 
 /// Returns a short label that says what a `--why` experiment changes. The label includes the
@@ -68,15 +66,6 @@ pub fn argument((key, value): &Assignment) -> String {
             format!("{key}={text}")
         }
         _ => format!("{key}={value}"),
-    }
-}
-
-/// Formats `times` as options, such as `--duration 600s --warmup 60s`.
-pub fn format_times(times: SuggestedTimes) -> String {
-    let warmup = format!("--warmup {}", format_duration(times.warmup_ns));
-    match times.duration_ns {
-        Some(ns) => format!("--duration {} {warmup}", format_duration(ns)),
-        None => warmup,
     }
 }
 

@@ -11,11 +11,10 @@ use super::legend::{
 use crate::analysis::report::{Cell, Report, Row};
 use crate::analysis::verdict::{SuggestedTimes, suggest_longer_times};
 use crate::describe::Medium;
-use crate::describe::commands::format_times;
 use crate::describe::page_column::with_bar;
 use crate::describe::slo::NOT_RECOVERED;
 use crate::format::metrics::{self, TrafficUnit};
-use crate::format::number;
+use crate::format::number::{self, format_times};
 use crate::format::table::{Column, Estimate};
 
 /// What the cells of a column show besides the value of `metric`.
@@ -68,11 +67,8 @@ impl<'a> CellFormatter<'a> {
         };
         let herd = "~ the fault starts in the initial herd";
         let explain = |meaning: &str, suggest: Suggest| match combine_suggestions(report, suggest) {
-            // The page has room for the notes, which suggest the times.
-            Some(times) if medium == Medium::Terminal => {
-                format!("{meaning}; try {}", format_times(times))
-            }
-            _ => meaning.to_owned(),
+            Some(times) => format!("{meaning}; try {}", format_times(times)),
+            None => meaning.to_owned(),
         };
 
         Self {

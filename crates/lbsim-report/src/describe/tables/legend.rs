@@ -36,7 +36,7 @@ impl Legend {
     pub(super) fn to_lines(&self, width: usize) -> Vec<String> {
         const GAP: &str = "   ";
 
-        let mut entries = Vec::from_iter(self.0.iter().map(String::as_str));
+        let mut entries: Vec<_> = self.0.iter().map(String::as_str).collect();
         entries.sort_unstable();
         let mut lines: Vec<String> = Vec::new();
         for entry in entries {
