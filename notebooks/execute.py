@@ -41,7 +41,6 @@ INPUTS = [
     "notebooks/results.py",
     "validation/theory/*/stale_*.csv",
     "data/results/*/*.csv",
-    "data/results/*/*.svg",
     "data/fleets/*.csv",
     "data/scalability/criterion.csv",
     "data/scalability/scale.csv",
