@@ -58,7 +58,7 @@ const LEGEND: &str = r##"<g transform="translate(25 358)">
 <path class="serving" d="M148 2v-14"/><text x="168">in service</text>
 <path class="queued" d="M282 2v-14"/><text x="302">queued</text>
 <use class="heart" href="#heart" x="408" y="-5"/><text x="422">heartbeat, once per second</text>
-<path class="view" d="M0 19h28"/><text x="38" y="24">the load in the view of LB 0, in which lowest_latency leaves out the queue</text>
+<path class="view" d="M0 19h28"/><text x="38" y="24">the load as LB 0 sees it</text>
 </g>
 </svg>
 "##;

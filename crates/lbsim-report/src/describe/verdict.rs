@@ -30,6 +30,14 @@ pub(super) fn style_verdict(verdict: SloVerdict) -> String {
 /// Names the SLO limits that have `verdict` in any of `rows`, as a suffix such as ` (p99, error rate)`.
 /// Returns an empty string if there are no such limits.
 pub(super) fn name_limits(rows: &[&Row], verdict: SloVerdict) -> String {
+    match &list_limit_names(rows, verdict)[..] {
+        [] => String::new(),
+        names => format!(" ({})", names.join(", ")),
+    }
+}
+
+/// Lists the distinct names of the SLO limits that have `verdict` in any of `rows`.
+pub(super) fn list_limit_names(rows: &[&Row], verdict: SloVerdict) -> Vec<String> {
     let mut names = Vec::new();
     for row in rows {
         // Unless the fleet is full, its queues need not have grown. The runs are then too short to tell, or
@@ -42,9 +50,5 @@ pub(super) fn name_limits(rows: &[&Row], verdict: SloVerdict) -> String {
             });
         }
     }
-
-    match &unique(names.into_iter())[..] {
-        [] => String::new(),
-        names => format!(" ({})", names.join(", ")),
-    }
+    unique(names.into_iter())
 }

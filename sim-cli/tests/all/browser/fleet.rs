@@ -210,7 +210,7 @@ fn count_stuck_requests_during_the_run(page: &mut Browser) {
     page.run("pauseAt(5.9)");
     wait_for_sentence(page, &["3"]);
     let counters = page.run("readCountersOfFirstSide()");
-    assert_text_contains(&counters[0], "over");
+    assert_text_contains(&counters[0], "> ");
     let percent = page.run("parseFloat(readCountersOfFirstSide()[1])");
     let percent = percent.as_f64().expect("a number");
     assert!((percent - 100.0 / 12.0).abs() < 1.0, "{counters}");

@@ -36,8 +36,8 @@ fn the_tour_shows_a_crash_report_that_spreads() {
     page.wait("player.animation.name === 'crash-report' && player.animation.results");
 
     page.run(&format!("pauseAt({MOMENT_S})"));
-    // The server, the failed requests, the server again, and the informed load balancers.
-    wait_for_sentence(&mut page, &["4", r"\d+", "4", "[2-6]", "8"]);
+    // The server, the failed requests, and the informed load balancers.
+    wait_for_sentence(&mut page, &["4", r"\d+", "[2-6]", "8"]);
     page.wait_for_drawing();
     save_picture(&mut page, "site.png");
 }

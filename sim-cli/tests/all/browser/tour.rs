@@ -94,11 +94,11 @@ fn press_only_next(page: &mut Browser) {
 fn watch_a_crash_report_spread(page: &mut Browser) {
     page.wait("player.animation.name === 'crash-report' && player.animation.results");
     page.run("pauseAt(1.5)");
-    // The server, the failed requests, the server again, and the informed load balancers.
-    wait_for_sentence(page, &["4", r"\d+", "4", "0", "8"]);
+    // The server, the failed requests, and the informed load balancers.
+    wait_for_sentence(page, &["4", r"\d+", "0", "8"]);
 
     page.run("player.seek(8)");
-    wait_for_sentence(page, &["4", r"\d+", "4", "8", "8"]);
+    wait_for_sentence(page, &["4", r"\d+", "8", "8"]);
     assert_text_contains(&page.run("$('.key').textContent"), "crash report");
 
     // While playing, the sentence does not wait for the next update of the text.

@@ -12,7 +12,7 @@ pub const LOWER_BOUND_LEGEND: &str = "The lower bound is the latency of an ideal
 /// The legend text for the mark `>`, which precedes a value that can be higher in a longer run.
 pub const GROWING_LEGEND: &str = "> may grow in a longer run";
 /// The legend text for a value of 0 that can be higher in a longer run.
-pub(super) const NONE_SO_FAR_LEGEND: &str = "≥ 0: none yet, but may grow in a longer run";
+pub(super) const NONE_SO_FAR_LEGEND: &str = "≥ 0 none so far";
 /// The legend text for a percentile that rests on too few requests.
 pub const FEW_REQUESTS_LEGEND: &str = "~ too few requests for this percentile";
 /// The legend text for a value that is followed by its confidence interval.

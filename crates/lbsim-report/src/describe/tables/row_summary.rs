@@ -1,5 +1,5 @@
 //! Builds the columns at the right of a table that has one column per swept value. They summarize all
-//! points of a row, as in `overloaded at rate=90%`.
+//! points of a row, as in `overloaded at 90%`.
 
 use lbsim_runner::results::slo::SloVerdict;
 use sim_core::metrics::MetricId;
@@ -95,7 +95,7 @@ fn max_error_rate_column(report: &Report, points_by_row: &[Vec<usize>]) -> Optio
 
 /// Summarizes the points of one table row. If `format` gives the same text for all of them,
 /// that text is the summary. Otherwise, the summary names the columns of the points that
-/// fail `is_usual`, as in `overloaded at rate=90%`.
+/// fail `is_usual`, as in `overloaded at 90%`.
 fn summarize_points(
     report: &Report,
     axis: &Dimension,
@@ -123,12 +123,9 @@ fn summarize_points(
         }
     }
 
-    // Naming the axis once keeps the column narrow.
-    let mut prefix = format!("{}=", labels::axis(report, axis));
     let mut phrases = Vec::new();
     for (text, columns) in &columns_by_text {
-        phrases.push(format!("{text} at {prefix}{}", join_truncated(columns)));
-        prefix.clear();
+        phrases.push(format!("{text} at {}", join_truncated(columns)));
     }
     phrases.join("; ")
 }

@@ -39,7 +39,7 @@ function describeMetrics(animation, index, i) {
   if (!isOutcome(animation, i)) {
     // If more than 1% of the requests are stuck, the p99 is one of them, and is still growing.
     const isStuck = side.stuck_rate[i] > P99_TAIL && side.p99[i] >= 0;
-    const p99 = isStuck ? `over ${formatDuration(side.p99[i])}` : formatLatency(side, side.p99[i]);
+    const p99 = isStuck ? `> ${formatDuration(side.p99[i])}` : formatLatency(side, side.p99[i]);
     return {
       errorRate: side.error_rate[i],
       labels: [
@@ -165,7 +165,7 @@ function describeConvergence(animation, i) {
   const informed = running.filter(node =>
     expandIds(crash.ids).every(k => node.status(k) === BELIEVED_DOWN),
   );
-  return ` Load balancers that know about ${describeTargets(crash)}: ${informed.length}\u00a0of\u00a0${running.length}.`;
+  return ` Detected by ${informed.length}\u00a0of\u00a0${running.length} load balancers.`;
 }
 
 /** Returns the text alternative of a side's canvas, for screen readers. */
