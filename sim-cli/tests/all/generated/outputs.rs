@@ -232,6 +232,7 @@ fn check_verdict(row: &Row, point: &Value, outputs: &Outputs) -> OracleResult<()
     require!(outputs.is_shown(verdict), "`{verdict}` is not shown");
     require!(
         point["suggested_duration_s"].is_null()
+            || outputs.is_shown("? unclear verdict")
             || outputs.is_shown("~ runs too short")
             || outputs.is_shown("~ depends on the length of the run"),
         "short runs have no mark"

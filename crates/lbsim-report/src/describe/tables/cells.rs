@@ -172,10 +172,10 @@ impl<'a> CellFormatter<'a> {
         let (mark, meaning) = if style.marks_unclear && row.slo.verdict == Some(SloVerdict::Unclear)
         {
             ("?", "? unclear verdict")
-        } else if row.is_distorted_by_herd(style.metric) && !is_settled {
-            ("~", &*self.herd_legend)
         } else if style.marks_short_runs && row.is_too_short() && !is_settled {
             ("~", &*self.short_runs_legend)
+        } else if row.is_distorted_by_herd(style.metric) && !is_settled {
+            ("~", &*self.herd_legend)
         } else if cell.is_some_and(|cell| cell.is_marked_for_few_requests()) {
             ("~", FEW_REQUESTS_LEGEND)
         } else {

@@ -84,11 +84,11 @@ impl<'a> MetricValues<'a> {
             sample.marks.push(Mark::Errors);
         }
         let is_settled = self.dropped.settled_points().contains(&point);
-        if row.is_distorted_by_herd(self.metric) && !is_settled {
-            sample.marks.push(Mark::FaultInHerd);
-        } else if self.marks_short_runs && row.is_too_short() && !is_settled {
+        if self.marks_short_runs && row.is_too_short() && !is_settled {
             let has_full_server = self.report.has_short_runs_with_full_server();
             sample.marks.push(Mark::TooShort { has_full_server });
+        } else if row.is_distorted_by_herd(self.metric) && !is_settled {
+            sample.marks.push(Mark::FaultInHerd);
         } else if cell.is_marked_for_few_requests() {
             sample.marks.push(Mark::FewRequests);
         }
