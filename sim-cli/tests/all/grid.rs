@@ -154,12 +154,36 @@ fn the_policies_of_a_sweep_file_share_the_warm_up_that_outlasts_a_herd() {
         "base = 'fleet.toml'\nreplications = 1\naxes.policy = ['random', 'lowest_latency']",
     );
 
-    for (options, expected) in [("", "6.0"), ("--fault crash", "3.0")] {
+    for (options, expected) in [
+        ("", "6.0"),
+        ("--fault crash", "3.0"),
+        ("--fault none,crash", "3.0"),
+    ] {
         sandbox.stdout(&format!("sweep policies.toml {options} --out out"));
         let runs = sandbox.table("out/runs.csv");
-        let warmups: Vec<_> = runs.iter().map(|run| &run["warmup_s"]).collect();
-        assert_eq!(warmups, [expected; 2], "{options}");
-        assert_eq!(runs[0]["arrived"], runs[1]["arrived"], "{options}");
+        for run in &runs {
+            assert_eq!(run["warmup_s"], expected, "{options}");
+            assert_eq!(run["arrived"], runs[0]["arrived"], "{options}");
+        }
+    }
+}
+
+#[test]
+fn the_heading_shows_a_warm_up_that_a_herd_takes_from_a_stated_duration() {
+    for (options, is_shown) in [
+        ("--policy lowest_latency --duration 20s", true),
+        ("--policy lowest_latency --duration 20s --warmup 6s", false),
+        ("--policy lowest_latency", false),
+        ("--policy random --duration 20s", false),
+    ] {
+        let screen = sandbox().stdout(&format!(
+            "run {FLEET} --balancers 20 --replications 1 {options}"
+        ));
+        assert_eq!(
+            screen.contains("including a warm-up of 6 s"),
+            is_shown,
+            "{screen}"
+        );
     }
 }
 
