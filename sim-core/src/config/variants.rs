@@ -1,7 +1,7 @@
 //! Lets a variant, which is a table in `[policy]` with the key `of`, start from the table of its base.
 
 use super::keys::MODEL_KEYS;
-use super::{PolicyConfig, System};
+use super::{PRESETS, PolicyConfig, System};
 use crate::policy::settings::OF;
 use crate::settings::prelude::*;
 
@@ -15,13 +15,21 @@ pub fn inherit_from_bases(policies: &mut Value) {
 
     for entry in entries {
         let bases = list_bases(&stated, &entry.key);
+        if bases.is_empty() {
+            continue;
+        }
+
         let mut inherited = Value::default();
-        for base in bases.iter().rev().filter_map(|name| stated.get(name)) {
-            inherited = derive(inherited, base);
+        let tables = bases.iter().rev().filter_map(|name| stated.get(name));
+        for table in tables.chain([&entry.node]) {
+            if let Some(algorithm) = base_name(table)
+                && stated.get(algorithm).is_none()
+            {
+                adapt_to_algorithm(&mut inherited, algorithm);
+            }
+            inherited = derive(inherited, table);
         }
-        if !bases.is_empty() {
-            entry.node.value = derive(inherited, &entry.node);
-        }
+        entry.node.value = inherited;
     }
 }
 
@@ -43,14 +51,49 @@ pub fn list_bases<'t>(policies: &'t Value, name: &str) -> Vec<&'t str> {
 /// Returns the table that `of` names in the table `variant`. A proxy's algorithm without a table of its own
 /// has the table of that proxy, as `haproxy_leastconn` has `[policy.haproxy]`.
 fn find_base<'t>(policies: &'t Value, variant: &str) -> Option<&'t str> {
-    let name = policies.get(variant)?.get(OF)?.as_str()?;
+    let name = base_name(policies.get(variant)?)?;
     if policies.get(name).is_some() {
         return (name != variant).then_some(name);
     }
 
-    PolicyConfig::resolve(name)?;
-    let proxy = System::for_policy(name)?.name;
-    (!defines_algorithm(policies.get(proxy)?)).then_some(proxy)
+    let proxy = find_proxy(name)?;
+    (proxy != variant && configures_proxy(proxy, policies.get(proxy)?, proxy)).then_some(proxy)
+}
+
+/// Returns the value of `of` in the table of a policy.
+pub fn base_name(table: &Value) -> Option<&str> {
+    table.get(OF)?.as_str()
+}
+
+/// Returns the name of the real proxy that `policy` is, or of which `policy` is an algorithm.
+pub fn find_proxy(policy: &str) -> Option<&'static str> {
+    let system = System::for_policy(policy)?;
+    PolicyConfig::resolve(policy).map(|_| system.name)
+}
+
+/// Returns whether `table`, which has this `name` in `[policy]`, runs an algorithm of `proxy`.
+pub fn configures_proxy(name: &str, table: &Value, proxy: &str) -> bool {
+    !table.has("lowest") && find_proxy(base_name(table).unwrap_or(name)) == Some(proxy)
+}
+
+/// Prepares the `table` of a real proxy for another `algorithm` of that proxy. Removes `of`, and the parameters
+/// that only the proxy's other algorithms have. Does nothing if `algorithm` belongs to no proxy.
+pub fn adapt_to_algorithm(table: &mut Value, algorithm: &str) {
+    let Some((system, policy)) =
+        System::for_policy(algorithm).zip(PolicyConfig::resolve(algorithm))
+    else {
+        return;
+    };
+
+    let own_parameters = policy.underlying().to_key_values();
+    let mut removed = vec![OF];
+    for preset in PRESETS.iter() {
+        if System::for_policy(preset.name).is_some_and(|other| other.name == system.name) {
+            removed.extend(preset.settings.iter().map(|setting| setting.key));
+        }
+    }
+    removed.retain(|key| own_parameters.iter().all(|(own, _)| own != key));
+    table.retain(|key| !removed.contains(&key));
 }
 
 /// Returns whether the table of a policy selects its algorithm itself, and not through its name.
@@ -114,6 +157,21 @@ mod tests {
                 "haproxy.a = 1",
                 "of = 'haproxy_first'",
                 "of = 'haproxy_first', a = 1",
+            ),
+            (
+                "haproxy = { of = 'haproxy_random', draws = 3, a = 1 }",
+                "of = 'haproxy_first'",
+                "of = 'haproxy_first', a = 1",
+            ),
+            (
+                "haproxy = { of = 'haproxy_random', draws = 3 }",
+                "of = 'haproxy'",
+                "of = 'haproxy_random', draws = 3",
+            ),
+            (
+                "haproxy = { of = 'nginx', a = 1 }",
+                "of = 'haproxy_first'",
+                "of = 'haproxy_first'",
             ),
             (
                 "haproxy.a = 1\nhaproxy_first = {}",

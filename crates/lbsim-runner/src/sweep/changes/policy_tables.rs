@@ -1,12 +1,16 @@
 //! Lets a policy without a table of its own inherit the table of a related policy.
 //!
-//! `haproxy_leastconn` inherits `[policy.haproxy]`, and the variant `two_choices(choices=3)` inherits
-//! `[policy.two_choices]`, as does a table with `of = "two_choices"`. The tables are inherited after all overrides, so it makes no difference
+//! `haproxy_leastconn` inherits everything in `[policy.haproxy]` except the algorithm. The variant
+//! `two_choices(choices=3)` inherits `[policy.two_choices]`, as does a table with `of = "two_choices"`.
+//! The tables are inherited after all overrides, so it makes no difference
 //! whether `--policy`, `--set` or a sweep file has selected the policy or changed the table.
 
 use sim_core::config::short_forms::policies::NamedPolicy;
-use sim_core::config::variants::{defines_algorithm, inherit_from_bases, list_bases};
-use sim_core::config::{ConfigError, Origin, PolicyConfig, System};
+use sim_core::config::variants::{
+    adapt_to_algorithm, base_name, configures_proxy, defines_algorithm, find_proxy,
+    inherit_from_bases, list_bases,
+};
+use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::overrides::UNSET;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Entry, Override, TomlNode, Value, join, split_key};
@@ -149,6 +153,7 @@ impl<'a> PolicyTables<'a> {
             let is_own = |other: &Edit| other.policy == name && other.path_in_table() == path;
             let stated = self.find_stated(name);
             self.edits.iter().any(is_own)
+                || self.is_algorithm_replaced(name, edit)
                 || stated.is_some_and(|table| find(table, &path).is_some())
         };
         let uses_value = |&name: &&str| {
@@ -159,6 +164,11 @@ impl<'a> PolicyTables<'a> {
         is_single_value
             && self.is_only_inherited(&edit.setting)
             && !self.compared.iter().any(uses_value)
+    }
+
+    /// Returns whether `edit` sets the algorithm of a proxy, but the policy `name` is itself an algorithm.
+    fn is_algorithm_replaced(&self, name: &str, edit: &Edit) -> bool {
+        edit.path_in_table() == "of" && self.find_replacing_algorithm(name, &edit.policy).is_some()
     }
 
     /// Gives each policy of `document` its inherited table. All overrides must already be applied.
@@ -224,7 +234,13 @@ impl<'a> PolicyTables<'a> {
             if entries.iter().all(|entry| entry.key != name)
                 && let Some(node) = self.build_table(&name, document)
             {
-                pending.extend(base_name(&node).map(str::to_owned));
+                // A base that only inherits this table would give the table back its own keys.
+                if let Some(base) = base_name(&node)
+                    && (!self.list_sources(base).contains(&&*name)
+                        || self.edits.iter().any(|edit| edit.policy == base))
+                {
+                    pending.push(base.to_owned());
+                }
                 entries.push(Entry {
                     key: name,
                     key_location: node.location.clone(),
@@ -246,22 +262,12 @@ impl<'a> PolicyTables<'a> {
         };
 
         let mut sources = vec![name, base];
-        if let Some(proxy) = System::for_policy(base)
-            && PolicyConfig::resolve(base).is_some()
-        {
-            let configures_proxy = |other: &&str| {
-                System::for_policy(other).is_some_and(|system| system.name == proxy.name)
-                    && !self
-                        .find_stated(other)
-                        .is_some_and(|table| defines_algorithm(table))
-            };
-            // A file's only table describes the proxy, whichever of its algorithms the table names.
-            let only_table = match self.stated.map(|stated| stated.entries()) {
-                Some([only]) => Some(only.key.as_str()),
-                _ => None,
-            };
-            let candidates = [proxy.name].into_iter().chain(only_table);
-            sources.extend(candidates.filter(configures_proxy));
+        if let Some(proxy) = find_proxy(base) {
+            let own_table = self.find_stated(proxy);
+            if own_table.is_none_or(|table| configures_proxy(proxy, table, proxy)) {
+                sources.push(proxy);
+            }
+            sources.extend(self.find_only_table_of(proxy));
         }
 
         sources.dedup();
@@ -270,6 +276,23 @@ impl<'a> PolicyTables<'a> {
             sources.truncate(index + 1);
         }
         sources
+    }
+
+    /// Returns the name of the stated table that describes `proxy`, if there is exactly one.
+    fn find_only_table_of(&self, proxy: &str) -> Option<&'a str> {
+        let entries = self.stated?.entries().iter();
+        let mut tables = entries.filter(|entry| configures_proxy(&entry.key, &entry.node, proxy));
+        let first = tables.next()?;
+        tables.next().is_none().then_some(&first.key)
+    }
+
+    /// Returns the algorithm of a real proxy that `name` selects, if that algorithm replaces the algorithm in
+    /// the table of `source`.
+    fn find_replacing_algorithm<'n>(&'n self, name: &'n str, source: &str) -> Option<&'n str> {
+        let sources = self.list_sources(name);
+        let position = sources.iter().position(|other| *other == source)?;
+        let mut heirs = sources[..position].iter().copied();
+        heirs.find(|heir| find_proxy(heir).is_some())
     }
 
     fn find_stated(&self, name: &str) -> Option<&'a TomlNode> {
@@ -287,10 +310,17 @@ impl<'a> PolicyTables<'a> {
         }
 
         let sources = self.list_sources(name);
+        let last = sources[sources.len() - 1];
         let mut table = root
             .get(POLICY)
-            .and_then(|tables| tables.get(sources[sources.len() - 1]))
+            .and_then(|tables| tables.get(last))
             .cloned();
+        if let Some(table) = &mut table
+            && let Some(algorithm) = self.find_replacing_algorithm(name, last)
+        {
+            adapt_to_algorithm(table, algorithm);
+        }
+
         for source in sources.iter().rev() {
             let has_algorithm = table.as_deref().is_some_and(defines_algorithm);
             let inherited = table.map(|table| (source, table.value));
@@ -302,7 +332,8 @@ impl<'a> PolicyTables<'a> {
                 let Override { key, value, .. } = &edit.setting;
                 let is_of = key.rsplit('.').next() == Some("of");
                 let is_implied = is_of && value.as_str() == sources.get(1).copied();
-                if !edit.is_private || *source == name && !(is_implied && has_algorithm) {
+                let applies = !edit.is_private || *source == name && !(is_implied && has_algorithm);
+                if applies && !self.is_algorithm_replaced(name, edit) {
                     document.apply_to(&mut root, &edit.setting);
                 }
             }
@@ -310,11 +341,6 @@ impl<'a> PolicyTables<'a> {
         }
         table
     }
-}
-
-/// Returns the value of `of` in the table of a policy.
-fn base_name(table: &Value) -> Option<&str> {
-    table.get("of")?.as_str()
 }
 
 /// Lists the policies in a value of `policy`, which is a name, a list of names or a table.
