@@ -62,6 +62,8 @@ pub enum Prerequisite {
     /// Health checks are requests, which can get an error.
     RequestChecks,
 
+    /// Outlier detection ejects servers itself, or there are health checks for its `action` to change.
+    EjectionsOrChecks,
     /// There are ejections that end after some time, and not only by passed health checks.
     TimedEjections,
     /// Repeated ejections last longer.

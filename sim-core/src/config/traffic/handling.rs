@@ -222,7 +222,8 @@ settings! {
     pub struct RetryConcurrency {
         /// Maximum concurrent retries, as a fraction of the load balancer's requests in flight.
         "share" => share_ppm: u32 = 200_000,
-            Assumed(&[(Counter::RetryDenied, To("1"))], at_least(0.0).to(100.0).with_unit(SHARE));
+            Assumed(&[(Counter::RetryDenied, To("1"))],
+                ActsOnlyIf(Condition::RetriesLimitedByShare, at_least(0.0).to(100.0).with_unit(SHARE)));
         /// Number of concurrent retries that is always allowed, regardless of `share`.
         "min" => min: u32 = 3,
             Assumed(&[(Counter::RetryDenied, Times(4.0))], count(..).with_unit("requests"));

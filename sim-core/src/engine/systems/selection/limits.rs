@@ -9,8 +9,9 @@
 //! A free slot goes to the oldest request that can use it.
 //! Source: `assign_server_and_queue` in HAProxy's `src/backend.c`, and `src/queue.c`.
 //!
-//! Without `on_no_server.queue`, requests wait only while all `max_connections` are in use or the
-//! node is paused. They then proceed like new arrivals.
+//! A request that waits for one of the `max_connections` proceeds like a new arrival once it has a connection. The
+//! limit and the timeout of `on_no_server.queue` apply only from then on, because HAProxy leaves the connections
+//! beyond its `maxconn` in the kernel's listen queue.
 
 use super::NodeStep;
 use crate::config::OnNoServer;
@@ -21,14 +22,13 @@ use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
 impl NodeStep<'_> {
-    /// Returns whether a request may get its first server: the node must be running, and one of the
-    /// `max_connections` must be free. From then on, the request holds that connection, and its
-    /// attempts need only [room at their servers](Self::may_send_to).
+    /// Returns whether one of the `max_connections` is free. A request holds its connection until it ends,
+    /// so its attempts need only [room at their servers](Self::may_send_to).
     #[inline]
-    pub(super) fn may_start(&self, at_ns: Nanos) -> bool {
-        let health = &self.params.health;
-        let connections = self.in_flight.open_requests() - self.in_flight.waiting.shared_len();
-        !health.connections_exhausted(connections) && self.resumes_ns(at_ns).is_none()
+    pub(super) fn has_free_connection(&self) -> bool {
+        let unconnected = self.in_flight.waiting.without_connection();
+        let connections = self.in_flight.open_requests() - unconnected;
+        !self.params.health.connections_exhausted(connections)
     }
 
     /// Returns whether an attempt may go to `server` now. First attempts, retries and hedges all ask here.
@@ -72,32 +72,32 @@ impl NodeStep<'_> {
     fn enforce_limits(&mut self, request: &ClientRequest) -> bool {
         let at_ns = request.arrived_ns;
         if self.resumes_ns(at_ns).is_some() {
-            self.enqueue(request, QueueId::Shared);
+            self.enqueue(request, self.queue_during_pause());
             return true;
         }
 
-        let health = &self.params.health;
+        let must_wait =
+            self.in_flight.waiting.without_connection() > 0 || !self.has_free_connection();
         let open_requests = self.in_flight.open_requests();
-        let has_queue = matches!(health.on_no_server, OnNoServer::Queue { .. });
-
-        // Without a queue for servers, every waiting request is ahead in the line for a connection.
-        let is_behind_others = !has_queue && health.connections_exhausted(open_requests);
-        let must_wait = is_behind_others || !self.may_start(at_ns);
-        if health.is_over_limit(open_requests, must_wait) {
+        if self.params.health.is_over_limit(open_requests, must_wait) {
             self.reject_over_limit(at_ns, request);
             return true;
         }
-        if !must_wait {
-            return false;
-        }
 
-        let has_queue_limit = has_queue && health.max_pending.is_none();
-        if has_queue_limit && !self.in_flight.waiting.has_room() {
-            self.end(at_ns, request, TryEnd::Rejected, None);
-        } else {
-            self.enqueue(request, QueueId::Shared);
+        if must_wait {
+            self.counters
+                .record_event(self.params, request, Counter::AtConnectionLimit);
+            self.enqueue(request, QueueId::ForConnection);
         }
-        true
+        must_wait
+    }
+
+    /// Returns the queue for the requests that arrive while the node is paused.
+    const fn queue_during_pause(&self) -> QueueId {
+        match self.params.health.max_connections {
+            Some(_) => QueueId::ForConnection,
+            None => QueueId::Shared,
+        }
     }
 
     /// Rejects the newest of the requests that have arrived during a pause, as far as they exceed a limit.
@@ -108,8 +108,9 @@ impl NodeStep<'_> {
         };
 
         let was_paused = |ns| params.fault_schedule.node_resumes_ns(node, ns).is_some();
+        let queue = self.queue_during_pause();
         while self.in_flight.open_requests() > limit {
-            let Some(request) = self.in_flight.waiting.pop_newest_if(was_paused) else {
+            let Some(request) = self.in_flight.waiting.pop_newest_if(queue, was_paused) else {
                 return;
             };
             self.reject_over_limit(at_ns, &request);
@@ -121,6 +122,45 @@ impl NodeStep<'_> {
         self.counters
             .record_event(self.params, request, Counter::OverLimit);
         self.end(at_ns, request, TryEnd::Rejected, None);
+    }
+
+    /// Counts a request that cannot be sent, if a `limit` is the cause. `server` is the request's server, if any.
+    pub(super) fn record_server_limit(
+        &mut self,
+        at_ns: Nanos,
+        request: &ClientRequest,
+        server: Option<ServerId>,
+    ) {
+        let is_at_limit = match server {
+            _ if self.params.context.limits.is_none() => false,
+            Some(server) => self.view.is_at_limit(server),
+            None => self.is_any_up(at_ns, |node, server| node.view.is_at_limit(server)),
+        };
+        if is_at_limit {
+            self.counters
+                .record_event(self.params, request, Counter::AtServerLimit);
+        }
+    }
+
+    /// Gives a connection to `request`, which has waited the longest, and then sends, queues or rejects it.
+    pub(super) fn leave_connection_queue(&mut self, at_ns: Nanos, request: &ClientRequest) {
+        let server = self.server_for_new_request(at_ns, request);
+        if let Some(server) = server
+            && self.may_send_to(at_ns, server)
+        {
+            self.in_flight.waiting.pop(QueueId::ForConnection);
+            return self.start_request(at_ns, request, server);
+        }
+
+        if let Some(queue) = self.find_queue(at_ns, request, server) {
+            let expires_ns = self
+                .params
+                .wait_end_ns(self.id, request.arrived_ns, Some(at_ns));
+            self.in_flight.waiting.grant_connection(queue, expires_ns);
+        } else {
+            self.in_flight.waiting.pop(QueueId::ForConnection);
+            self.end(at_ns, request, TryEnd::Rejected, None);
+        }
     }
 
     /// Sends `request`, which is at the front of the queue of `server`. If that server is no longer up, the
