@@ -71,6 +71,11 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
 
         let fix = if let Some(hint) = find_fault_hint(&error.key) {
             hint.to_owned()
+        } else if is_variant_key_of_other_policy(error) {
+            format!(
+                "only the model of a real proxy has `{name}`; to compare a proxy with another policy, \
+                 list both in --policy"
+            )
         } else if is_top_level && !has_meaning_here {
             misplaced.push(name.to_owned());
             move_it
@@ -114,6 +119,12 @@ pub fn explain_misplaced(errors: &mut Vec<ConfigError>, keys: &[KeyDoc]) {
 fn find_fault_hint(key: &str) -> Option<&'static str> {
     let (_, hint) = FAULT_HINTS.iter().find(|(end, _)| key.ends_with(end))?;
     path_covers("faults", key).then_some(hint)
+}
+
+/// Returns whether `error` found `version` or `plain` in the table of a policy that is not a real proxy.
+fn is_variant_key_of_other_policy(error: &ConfigError) -> bool {
+    let parameter = error.whole_key.as_deref().and_then(policy_parameter);
+    matches!(parameter, Some("version" | "plain"))
 }
 
 /// Returns the key that `error` found in the table of a policy, if that key is valid outside of `[policy]`.
@@ -284,6 +295,13 @@ mod tests {
             fix.starts_with("did you mean `servers.0.limit`? `max_connections` is a top-level"),
             "{fix}"
         );
+    }
+
+    #[test]
+    fn only_a_real_proxy_has_a_version() {
+        let error = find_error("[policy.haproxy]\nof = 'random'\nversion = '3.0'", None);
+        let fix = error.fix.unwrap_or_default();
+        assert!(fix.starts_with("only the model of a real proxy"), "{fix}");
     }
 
     #[test]

@@ -14,7 +14,10 @@ use crate::format::number;
 /// affected scenario key.
 pub fn describe(
     Experiment {
-        group, key, change, ..
+        group,
+        key,
+        change,
+        assignments,
     }: &Experiment,
 ) -> String {
     let words = match change {
@@ -52,6 +55,11 @@ pub fn describe(
         Intervention::ConstantRate => "traffic at its base rate",
         Intervention::UniformKeys => "no hot keys",
         Intervention::EqualServers => "equal servers, same capacity",
+        Intervention::TwiceTheWorkers
+            if assignments.iter().any(|(key, _)| key.ends_with(".limit")) =>
+        {
+            "twice the workers and the limit"
+        }
         Intervention::TwiceTheWorkers => "twice the workers",
     };
     format!("{words} (`{key}`)")

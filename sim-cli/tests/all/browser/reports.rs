@@ -86,7 +86,7 @@ fn the_answer_and_most_of_the_first_curve_fit_a_laptop_and_the_report_fits_a_pho
             "{arguments}"
         );
         let defines_downtime =
-            page.run("findOne('.legend').textContent.includes('Downtime is the time')");
+            page.run("findOne('.legend').textContent.includes('Downtime adds up the periods')");
         assert_eq!(defines_downtime, arguments.contains("--fault"));
 
         page.assert_accessible(&report, arguments);

@@ -1,9 +1,11 @@
 //! Writes the lines below the tables of results.
 
+use lbsim_runner::study::POLICY;
 use sim_core::metrics::columns::Feature;
 
 use super::legend::Legend;
 use crate::analysis::report::{Report, Row};
+use crate::describe::common;
 use crate::describe::slo::{describe_baseline, describe_shown_downtime, describe_slo};
 use crate::describe::{Medium, labels, periods};
 
@@ -42,6 +44,14 @@ pub(super) fn write(report: &Report, legend: &Legend, medium: Medium, width: usi
     if medium == Medium::Terminal || slos.len() > 1 || is_for_some {
         lines.extend(slos);
     }
-    lines.extend(labels::footnotes(report));
+    lines.extend(labels::explain_values(report));
+
+    // The terminal does not repeat the user's description of a proxy below every result.
+    let is_proxy_of_file = common(report.rows.iter().map(|row| &row.policy)).is_some()
+        && report.rows[0].scenario.policy.system().is_some()
+        && !report.inputs.changes.affects(POLICY);
+    if medium != Medium::Terminal || !is_proxy_of_file {
+        lines.extend(labels::describe_policies(report));
+    }
     lines
 }
