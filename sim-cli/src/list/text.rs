@@ -39,7 +39,7 @@ static COMMON: LazyLock<Common> =
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Common {
-    topic: String,
+    topics: Vec<String>,
     sweeps: Vec<String>,
     policies: Vec<String>,
     metrics: Vec<String>,
@@ -198,13 +198,14 @@ pub fn names_and_descriptions(entries: &[impl Searchable]) -> String {
 impl Listed for Example {
     fn is_common(&self) -> bool {
         match &self.topic {
-            Some(topic) => *topic == COMMON.topic,
+            Some(topic) => COMMON.topics.contains(topic),
             None => COMMON.sweeps.iter().any(|name| name == self.name),
         }
     }
 
     fn overview(entries: &[Self]) -> String {
-        let usage = "Run a scenario with `lbsim run NAME`, and a sweep with `lbsim sweep NAME`.";
+        let usage = "Run a scenario with `lbsim run NAME`, and a sweep with `lbsim sweep NAME`. \
+                     To edit a scenario, copy it with `lbsim new --from NAME`.";
         format!("{}\n{}", Self::matches(entries), wrap(usage))
     }
 
@@ -592,10 +593,11 @@ mod tests {
         let paths = COMMON.keys.iter().map(|[path, ..]| path);
         assert_short(list::scenario_keys(&[]), paths);
         let examples = list::examples();
-        assert!(
-            examples
-                .iter()
-                .any(|example| example.heading() == COMMON.topic)
-        );
+        for topic in &COMMON.topics {
+            assert!(
+                examples.iter().any(|example| example.heading() == topic),
+                "{topic}"
+            );
+        }
     }
 }

@@ -289,7 +289,7 @@ fn output_fits_a_narrow_terminal() {
         "run small.toml --verbose",
         "run small.toml --balancers 1,4,16,64 --policy adaptive,least_connections,lowest_latency",
         "run small.toml --rate 1..x",
-        "check your-proxy",
+        "check nine-proxies",
         "list examples",
         "list policies",
         "list keys",
