@@ -44,6 +44,7 @@ const EXTERNAL: &[&str] = &[
     "cache.toml",
     "classes.toml",
     "gate.toml",
+    "mine.toml",
     "mixed.toml",
     "my-fleet.toml",
     "my-sweep.toml",
