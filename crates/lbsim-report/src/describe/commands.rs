@@ -56,7 +56,7 @@ pub fn describe(
         Intervention::UniformKeys => "no hot keys",
         Intervention::EqualServers => "equal servers, same capacity",
         Intervention::TwiceTheWorkers
-            if assignments.iter().any(|(key, _)| key.ends_with(".limit")) =>
+            if assignments.iter().any(|(key, _)| key.ends_with("limit")) =>
         {
             "twice the workers and the limit"
         }
