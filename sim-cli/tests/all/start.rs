@@ -8,7 +8,7 @@ use lbsim_runner::util::files::{self, SCENARIOS};
 use sim_core::config::PolicyConfig;
 
 use crate::support::repository::ROOT;
-use crate::support::sandbox::{Sandbox, lbsim, toml_files};
+use crate::support::sandbox::{Sandbox, assert_contains, lbsim, toml_files};
 
 const SHORT: &str = "--replications 1 --set duration=300ms --set warmup=50ms";
 
@@ -172,6 +172,28 @@ fn new_copies_the_trace_of_an_example_unless_an_option_replaces_it() {
     assert!(!copy.exists());
     sandbox.stdout("new b.toml --from trace-functions");
     assert!(copy.exists());
+}
+
+#[test]
+fn the_lines_of_a_proxy_can_be_uncommented_after_new_has_applied_options() {
+    let sandbox = Sandbox::with_files(&[]);
+    sandbox.stdout("new a.toml --from nginx-conf --policy nginx_least_conn --retries 1");
+    let text = sandbox.read("a.toml");
+    assert_contains(
+        &text,
+        &[
+            "policy.nginx.of = \"nginx_least_conn\"",
+            "\nretries.max = 1\n",
+        ],
+    );
+
+    let edited = text
+        .replace("#policy.nginx.max", "policy.nginx.max")
+        .replace("#retries.dead", "retries.dead");
+    sandbox.write("a.toml", &edited);
+    let summary: serde_json::Value =
+        serde_json::from_str(&sandbox.stdout("check a.toml --json")).expect("JSON");
+    assert_eq!(summary["policies"], serde_json::json!(["nginx"]));
 }
 
 #[test]

@@ -193,8 +193,8 @@ mod tests {
             (zones, false),
             ("workload.sessions.count = 9\nsticky.by = 'cookie'", true),
             ("clients.connections.per_balancer = 1", true),
-            ("workload.keys.zipf.count = 9\npolicy = 'maglev'", true),
-            ("workload.keys.zipf.count = 9", false),
+            ("workload.keys.uniform.count = 9\npolicy = 'maglev'", true),
+            ("workload.keys.uniform.count = 9", false),
         ] {
             let changes = format!("servers.0.count = 40\n{changes}");
             let kinds = find_kinds(Some(DefaultWorkers::Fewest(8)), &changes);

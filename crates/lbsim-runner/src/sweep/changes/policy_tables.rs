@@ -183,6 +183,8 @@ impl<'a> PolicyTables<'a> {
         inherit_from_bases(&mut tables);
 
         for name in names {
+            document.errors.extend(self.refuse_ambiguous_proxy(name));
+
             let current = policies.get(name).map(|node| node.value.clone());
             if let Some(table) = tables.get(name)
                 && table.value != current.unwrap_or_default()
@@ -280,10 +282,45 @@ impl<'a> PolicyTables<'a> {
 
     /// Returns the name of the stated table that describes `proxy`, if there is exactly one.
     fn find_only_table_of(&self, proxy: &str) -> Option<&'a str> {
-        let entries = self.stated?.entries().iter();
-        let mut tables = entries.filter(|entry| configures_proxy(&entry.key, &entry.node, proxy));
-        let first = tables.next()?;
-        tables.next().is_none().then_some(&first.key)
+        match self.list_tables_of(proxy)[..] {
+            [only] => Some(&only.key),
+            _ => None,
+        }
+    }
+
+    /// Lists the stated tables that describe `proxy`.
+    fn list_tables_of(&self, proxy: &str) -> Vec<&'a Entry> {
+        let entries = self.stated.map_or(&[][..], |stated| stated.entries());
+        let describes = |entry: &&Entry| configures_proxy(&entry.key, &entry.node, proxy);
+        entries.iter().filter(describes).collect()
+    }
+
+    /// Returns an error if the policy `name` inherits no table, although several tables configure its proxy. The policy
+    /// would otherwise get the typical configuration of that proxy, which is none of the user's.
+    fn refuse_ambiguous_proxy(&self, name: &str) -> Option<ConfigError> {
+        let sources = self.list_sources(name);
+        if sources
+            .iter()
+            .any(|source| self.find_stated(source).is_some())
+        {
+            return None;
+        }
+
+        let proxy = sources.iter().find_map(|source| find_proxy(source))?;
+        let tables = self.list_tables_of(proxy);
+        let has_settings =
+            |table: &&&Entry| table.node.entries().iter().any(|entry| entry.key != "of");
+        let first = tables.iter().find(has_settings)?;
+
+        let names: Vec<&str> = tables.iter().map(|table| table.key.as_str()).collect();
+        let problem = format!(
+            "selects `{name}`, which could start from any of these tables: {}",
+            names.join(", ")
+        );
+        let key = join(POLICY, &format_key(&first.key));
+        Some(ConfigError::new(POLICY, problem).fix(format!(
+            "change the algorithm of one table, as in --set {key}.of={name}"
+        )))
     }
 
     /// Returns the algorithm of a real proxy that `name` selects, if that algorithm replaces the algorithm in

@@ -5,7 +5,7 @@
 //! a session, a connection or a retry binds the request to it, or with `on_no_server.queue.per_server`. The
 //! request then waits for that server if the node has a queue and the server is up. Otherwise, it fails.
 //!
-//! With `per_server`, a request also waits for a server without a `limit` that is at its capacity.
+//! With `per_server` in a fleet without any `limit`, a request waits for a server that is at its capacity instead.
 //! A free slot goes to the oldest request that can use it.
 //! Source: `assign_server_and_queue` in HAProxy's `src/backend.c`, and `src/queue.c`.
 //!
@@ -43,7 +43,11 @@ impl NodeStep<'_> {
         let OnNoServer::Queue { is_per_server, .. } = self.params.health.on_no_server else {
             return false;
         };
-        let is_full = self.view.is_at_limit(server) || is_per_server && self.is_full(server);
+        let is_full = if self.params.context.limits.is_some() {
+            self.view.is_at_limit(server)
+        } else {
+            is_per_server && self.is_full(server)
+        };
         is_full && self.keeps_queue(at_ns, server)
     }
 
@@ -79,7 +83,12 @@ impl NodeStep<'_> {
         let must_wait =
             self.in_flight.waiting.without_connection() > 0 || !self.has_free_connection();
         let open_requests = self.in_flight.open_requests();
-        if self.params.health.is_over_limit(open_requests, must_wait) {
+        let pending = self.in_flight.waiting.in_server_queues();
+        if self
+            .params
+            .health
+            .is_over_limit(open_requests, pending, must_wait)
+        {
             self.reject_over_limit(at_ns, request);
             return true;
         }
