@@ -178,11 +178,15 @@ impl Cell<'_> {
         let [Some(first), Some(second)] = stated else {
             return Outcome::Refused;
         };
+        let mut differences = list_differences(&first.scenario, &second.scenario);
+        // A key without an effect or a warning in a file needs an exception, whatever it gets in other places.
+        if !second.is_warned && differences.is_empty() {
+            return Outcome::Silent;
+        }
         if let Some(place) = self.find_inconsistent_place(&values[1], &second) {
             return Outcome::Wrong(format!("the warning differs for the place {place:?}"));
         }
 
-        let mut differences = list_differences(&first.scenario, &second.scenario);
         if second.side_effect == Some(SideEffect::HerdWindow) {
             differences.retain(|name| *name != MetricId::HerdIndex.metric().name);
         }
