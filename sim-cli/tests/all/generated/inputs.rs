@@ -51,6 +51,7 @@ pub fn point_equals_run(case: &mut Case) -> OracleResult<()> {
         options.push(format!("{}{}", axis.prefix, axis.values.join(",")));
     }
     let sweep = case.sweep_json(&options.join(" "))?;
+    let compares_designs = axes.iter().any(|axis| axis.prefix.starts_with("--design"));
 
     for _ in 0..2 {
         let mut options = base.clone();
@@ -59,13 +60,14 @@ pub fn point_equals_run(case: &mut Case) -> OracleResult<()> {
             options.push(format!("{}{value}", axis.prefix));
         }
         let run = case.run_json(&options.join(" "))?;
-        check_run_is_in_sweep(&run, &sweep)?;
+        check_run_is_in_sweep(&run, &sweep, compares_designs)?;
     }
     Ok(())
 }
 
-/// Checks that the JSON of a sweep has the metrics and the warnings of a run.
-fn check_run_is_in_sweep(run: &Value, sweep: &Value) -> OracleResult<()> {
+/// Checks that the JSON of a sweep has the metrics and the warnings of a run. If the sweep
+/// `compares_designs`, a warning that restates the design is a note there, which may lack the advice.
+fn check_run_is_in_sweep(run: &Value, sweep: &Value, compares_designs: bool) -> OracleResult<()> {
     let alone = Means::new(&run["points"][0]);
     let is_equal = |point: &Value| Means::new(point).differences(&alone).is_empty();
     require!(
@@ -78,8 +80,13 @@ fn check_run_is_in_sweep(run: &Value, sweep: &Value) -> OracleResult<()> {
         let is_relative = note["kind"] == "no_value" || note["kind"] == "keys_not_read";
         if note["level"] == "warning" && !is_relative {
             let message = &note["message"];
+            let is_same_note = |other: &Value| {
+                let texts = message.as_str().zip(other["message"].as_str());
+                texts.is_some_and(|(full, start)| full.starts_with(start))
+            };
+            let is_note = compares_designs && items(&sweep["notes"]).iter().any(is_same_note);
             require!(
-                items(&sweep["warnings"]).contains(message),
+                is_note || items(&sweep["warnings"]).contains(message),
                 "only the last run warns: {message}"
             );
         }
