@@ -86,6 +86,7 @@ fn restricts_choice(scenario: &Scenario) -> bool {
 /// Returns an upper limit on the share of the logged work that one server of `scenario` has to do, if the policy
 /// follows the weights or ignores them. Backups are idle.
 fn find_highest_load_share(scenario: &Scenario) -> f64 {
+    // Unlike `primary_groups`, this skips empty groups, because their backups would get all the traffic.
     let groups = || scenario.servers.iter().filter(|group| group.count > 0);
     let top_priority = groups().map(|group| group.priority).min();
 

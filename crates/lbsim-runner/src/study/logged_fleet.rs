@@ -81,25 +81,24 @@ impl Document {
         let mut document = self.clone();
         document.traffic_factor = None;
         document.set(keys.into_iter().map(|key| assign(key, UNSET)));
-        document.set(resize_fleet(&scenario.servers, servers));
+        document.set(resize_fleet(scenario, servers));
         Some(document)
     }
 }
 
-/// Returns the assignments that give `groups` a `total` number of servers, not counting the idle backups.
+/// Returns the assignments that give `scenario` a `total` number of servers, not counting the idle backups.
 ///
 /// A log does not say how its servers divide into groups. A user lists the current servers first, so the last
 /// groups shrink first, and only the first group grows.
-fn resize_fleet(groups: &[ServerGroup], total: u32) -> Vec<Assignment> {
-    let top_priority = groups.iter().map(|group| group.priority).min();
-    let is_primary = |group: &ServerGroup| Some(group.priority) == top_priority;
-    let primaries = groups.iter().filter(|group| is_primary(group));
-    let mut missing = total.saturating_sub(primaries.map(|group| group.count).sum());
+fn resize_fleet(scenario: &Scenario, total: u32) -> Vec<Assignment> {
+    let top_priority = scenario.primary_groups().next().map(|group| group.priority);
+    let current: u32 = scenario.primary_groups().map(|group| group.count).sum();
+    let mut missing = total.saturating_sub(current);
 
     let mut assignments = Vec::new();
     let mut remaining = total;
-    for (index, group) in groups.iter().enumerate() {
-        if !is_primary(group) {
+    for (index, group) in scenario.servers.iter().enumerate() {
+        if Some(group.priority) != top_priority {
             continue;
         }
         let count = remaining.min(group.count + std::mem::take(&mut missing));
@@ -144,9 +143,9 @@ mod tests {
         Document::parse(&text, &[]).expect("TOML")
     }
 
-    fn resolve(document: &Document) -> Vec<ServerGroup> {
+    fn resolve(document: &Document) -> Scenario {
         let study = Study::resolve(document, &|_| Err(String::new()), &[]);
-        study.expect("valid").first().servers.clone()
+        study.expect("valid").first().clone()
     }
 
     #[test]
@@ -164,7 +163,7 @@ mod tests {
             let mut document = parse("{ # }, { concurrency = 7, # }, { # }");
             assert_eq!(document.fill_workers(&fleet), Some(expected));
 
-            let groups = resolve(&document);
+            let groups = resolve(&document).servers;
             let counts: Vec<u32> = groups.iter().map(|group| group.concurrency).collect();
             assert_eq!(counts, [expected.count(), 7, expected.count()]);
             assert_eq!(document.fill_workers(&fleet), None);
@@ -186,7 +185,11 @@ mod tests {
             let mut document = parse(&format!("{{ {tables}, concurrency = 1, # }}"));
             document.set(resize_fleet(&resolve(&document), 6));
 
-            let counts: Vec<u32> = resolve(&document).iter().map(|group| group.count).collect();
+            let counts: Vec<u32> = resolve(&document)
+                .servers
+                .iter()
+                .map(|group| group.count)
+                .collect();
             assert_eq!(counts, expected, "{groups:?}");
         }
     }
@@ -198,7 +201,7 @@ mod tests {
             document.set([assign("balancers.count", Value::nested("a", 1))]);
             document.set(resize_fleet(&resolve(&document), total));
 
-            let zones = &resolve(&document)[0].by_zone;
+            let zones = &resolve(&document).servers[0].by_zone;
             let counts: Vec<u32> = zones.iter().map(|(_, count)| *count).collect();
             assert_eq!(counts, expected);
         }
