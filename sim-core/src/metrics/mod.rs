@@ -10,7 +10,6 @@ pub mod control_traffic;
 pub(crate) mod custom;
 pub mod event_counts;
 pub mod events;
-#[doc(hidden)]
 pub mod incident;
 mod lower_bound;
 #[doc(hidden)]

@@ -121,7 +121,7 @@ fn find_judged_range(limit: &Limit, rows: &[&Row]) -> Option<Measured> {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::metrics::incident::Downtime;
+    use sim_core::metrics::incident::downtime::Downtime;
     use sim_core::util::time::SECOND;
 
     use super::*;

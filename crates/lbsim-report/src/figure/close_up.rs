@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use sim_core::model::incident::{IncidentResult, Timeline};
+use sim_core::metrics::incident::{IncidentResult, Timeline};
 use sim_core::util::time::{Nanos, seconds};
 
 use super::lines::{LineChart, Sample};

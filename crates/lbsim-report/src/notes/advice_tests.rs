@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use lbsim_runner::results::Point;
 use sim_core::metrics::MetricId;
-use sim_core::model::incident::{IncidentResult, Requests};
+use sim_core::metrics::incident::{IncidentResult, Requests};
 
 use super::describe_doubt;
 use crate::analysis::report::Row;

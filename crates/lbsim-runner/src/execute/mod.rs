@@ -17,10 +17,10 @@ use std::time::Instant;
 
 use sim_core::UserError;
 use sim_core::config::{Arrivals, Scenario};
+use sim_core::metrics::incident::Timeline;
 use sim_core::metrics::memory;
 use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::{RunResult, SeriesBin};
-use sim_core::model::incident::Timeline;
 
 pub use self::error::ExecuteError;
 pub use self::executor::{Executor, Progress, with_thread_pool};

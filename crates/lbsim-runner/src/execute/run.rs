@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use sim_core::metrics::incident::Timeline;
 use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::RunResult;
-use sim_core::model::incident::Timeline;
 
 use crate::plan::{Plan, PlannedPoint, RunId};
 

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, RunError, Simulation};
+use sim_core::metrics::incident::BaselineRole;
 use sim_core::metrics::run_result::{Frame, RunResult};
 use sim_core::metrics::stability::baseline_queues_keep_growing;
-use sim_core::model::incident::BaselineRole;
 use sim_core::util::time::Nanos;
 
 use super::executor::Executor;

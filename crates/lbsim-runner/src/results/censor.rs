@@ -6,7 +6,9 @@
 
 use std::cell::OnceCell;
 
-use sim_core::metrics::incident::{Downtime, do_errors_continue, has_lasting_cause_of_errors};
+use sim_core::metrics::incident::downtime::{
+    Downtime, do_errors_continue, has_lasting_cause_of_errors,
+};
 use sim_core::metrics::run_metrics::{MetricIndex, RunMetrics};
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::failure::RequestOutcome;
@@ -443,7 +445,8 @@ mod tests {
         InFlight, LatencyMsMean, LatencyMsP99, Lost, Refused, SuccessRate, UnfinishedMsMin,
         ZoneLatencyMsMax,
     };
-    use sim_core::model::incident::{IncidentResult, Requests, SloLimit};
+    use sim_core::metrics::incident::{IncidentResult, Requests};
+    use sim_core::model::slo_limit::SloLimit;
 
     use super::*;
     use crate::execute::{Cost, Run};

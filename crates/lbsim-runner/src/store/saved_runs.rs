@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use sim_core::UserError;
 use sim_core::config::Scenario;
 use sim_core::metrics::METRICS;
+use sim_core::metrics::incident::{IncidentResult, Timeline};
 use sim_core::metrics::run_metrics::RunMetrics;
-use sim_core::model::incident::{IncidentResult, Timeline};
 use sim_core::util::format::pluralize;
 
 use super::journal::{Journal, Retention, list, read, read_first_value};

@@ -10,6 +10,11 @@ use crate::util::time::Nanos;
 
 #[doc(hidden)]
 impl FaultKind {
+    /// Returns whether servers or load balancers join.
+    pub(crate) fn adds_machines(&self) -> bool {
+        self.effect().impact == Impact::Adds
+    }
+
     /// Returns the name of this kind in scenario files.
     pub fn name(&self) -> &'static str {
         self.word()

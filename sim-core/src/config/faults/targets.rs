@@ -115,7 +115,7 @@ impl Fault {
 
 impl Scenario {
     /// Returns [`Fault::target_ids`] of each fault, without counting the earlier `add` faults again.
-    pub(super) fn all_target_ids(&self) -> Vec<Vec<Range<u32>>> {
+    pub(crate) fn all_target_ids(&self) -> Vec<Vec<Range<u32>>> {
         let mut added = self.groups_by_id().skip(self.servers.len());
         let target_ids = |(index, fault): (usize, &Fault)| match fault.kind {
             FaultKind::Add { .. } => Vec::from_iter(added.next().map(|(ids, _)| ids)),

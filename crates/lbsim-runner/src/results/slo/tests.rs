@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sim_core::model::incident::{IncidentResult, Requests};
+use sim_core::metrics::incident::{IncidentResult, Requests};
 use sim_core::util::time::{MILLISECOND, SECOND};
 
 use super::*;

@@ -3,12 +3,13 @@
 
 use std::ops::Range;
 
-use super::columns::MetricId;
-use super::run_metrics::{RunMetrics, median};
-use super::stability::queues_keep_growing;
+use super::outages::{IncidentResult, Requests};
 use crate::config::{Fault, FaultKind, Scenario};
+use crate::metrics::columns::MetricId;
+use crate::metrics::run_metrics::{RunMetrics, median};
+use crate::metrics::stability::queues_keep_growing;
 use crate::model::failure::RequestOutcome;
-use crate::model::incident::{IncidentResult, Requests, SloLimit};
+use crate::model::slo_limit::SloLimit;
 use crate::util::statistics::{CONFIDENCE, Interval, mean_interval};
 use crate::util::time::{Nanos, seconds};
 
@@ -104,7 +105,7 @@ fn has_recovered(scenario: &Scenario, run: &RunMetrics) -> bool {
 
 /// Returns whether the return of an ejected server may cause another outage: the run has two outages after its last
 /// change, or it ends too early to show whether a return causes an outage.
-pub(super) fn may_outage_recur(scenario: &Scenario, incident: &IncidentResult) -> bool {
+pub(crate) fn may_outage_recur(scenario: &Scenario, incident: &IncidentResult) -> bool {
     // No run can be longer than its trace.
     if scenario.replays_whole_trace() {
         return false;

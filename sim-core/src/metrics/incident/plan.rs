@@ -1,69 +1,13 @@
-//! When the faults change something, according to the engine's schedule.
+//! Derives the incident and the baseline of a scenario from its faults, before anything is simulated.
 
 use std::ops::Range;
 
-use super::effect::{Impact, Length};
-use super::fault_schedule::FaultSchedule;
-use super::{Fault, FaultKind};
-use crate::config::Scenario;
+use crate::config::faults::times::FaultTimes;
+use crate::config::{Fault, FaultKind, Scenario};
 use crate::util::time::Nanos;
-use crate::util::time_grid::TimeGrid;
-
-/// The times at which scheduled faults change something. All are multiples of the quantum.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct FaultTimes {
-    /// The starts and ends of the faults, and the steps between them, such as the batches of a
-    /// restart. They are ascending and distinct.
-    changes_ns: Vec<Nanos>,
-    /// The time span of each fault that ends.
-    temporary_ns: Vec<Range<Nanos>>,
-}
-
-impl Fault {
-    /// Returns whether the fault keeps making changes until the end of any run.
-    const fn repeats_forever(&self) -> bool {
-        matches!(self.kind.effect().length, Length::Repeated) && self.for_ns.is_none()
-    }
-
-    /// Returns whether the fault is a permanent change at 0 s. See [`Scenario::baseline_keeps_setup`].
-    pub(super) fn is_setup(&self) -> bool {
-        self.at_ns == 0 && self.is_permanent() && !self.repeats_forever()
-    }
-}
 
 #[doc(hidden)]
 impl Scenario {
-    /// Returns the times of the scheduled faults.
-    /// They can lie after the end of the run. The repeats of a `flap` are listed only up to `limit_ns`.
-    fn fault_times(&self, limit_ns: Nanos) -> FaultTimes {
-        let ticks = TimeGrid::new(self.engine.tick_ns, self.engine.quantum_ns);
-        let round_up = |ns: Nanos| {
-            ns.div_ceil(ticks.quantum_ns)
-                .saturating_mul(ticks.quantum_ns)
-        };
-        let mut times = FaultTimes::default();
-        if self.faults.is_empty() {
-            return times;
-        }
-        let schedule = FaultSchedule::new(self, &ticks, limit_ns);
-        let starts_ns = self.faults.iter().map(|fault| fault.at_ns);
-        let changes_ns = starts_ns.chain(schedule.change_times_ns(ticks.quantum_ns));
-        times.changes_ns.extend(changes_ns.map(round_up));
-        let spans = schedule.temporary_ns.iter();
-        times
-            .temporary_ns
-            .extend(spans.map(|span| round_up(span.start)..round_up(span.end)));
-        times.changes_ns.sort_unstable();
-        times.changes_ns.dedup();
-        times
-    }
-
-    /// Returns the time of the last scheduled change, which may be after the end of the run. A fault
-    /// that repeats forever counts with its start.
-    pub(crate) fn last_change_ns(&self) -> Option<Nanos> {
-        self.fault_times(0).changes_ns.pop()
-    }
-
     /// Returns whether the faults cause an incident that can pass. They do not if one of them repeats forever,
     /// or if all are permanent changes at 0 s.
     pub fn has_passing_incident(&self) -> bool {
@@ -110,7 +54,7 @@ impl Scenario {
         })
     }
 
-    /// Returns whether the incident must be compared with a [`Baseline`](crate::model::incident::Baseline).
+    /// Returns whether the incident must be compared with a [`Baseline`](crate::metrics::incident::Baseline).
     /// The default limit on the p99 follows from a baseline. If the traffic changes, a baseline is also needed
     /// to tell the effects of the faults from those of the traffic.
     pub fn needs_baseline(&self) -> bool {
@@ -159,11 +103,10 @@ impl Scenario {
 
     /// Returns the indices of the faults that [`Self::without_incident`] keeps, in ascending order.
     fn baseline_fault_indices(&self) -> Vec<usize> {
-        let adds = |fault: &Fault| fault.kind.effect().impact == Impact::Adds;
         let incident_only_adds = self
             .faults
             .iter()
-            .all(|fault| fault.is_setup() || adds(fault));
+            .all(|fault| fault.is_setup() || fault.kind.adds_machines());
 
         let all_target_ids = self.all_target_ids();
         let mut removed_ids = Vec::new();
@@ -177,7 +120,7 @@ impl Scenario {
         let mut kept_indices = Vec::new();
         for (index, (fault, ids)) in self.faults.iter().zip(&all_target_ids).enumerate() {
             let is_removed_again = !fault.kind.targets_nodes() && removed_ids.contains(&ids);
-            let adds_permanently = adds(fault) && !is_removed_again;
+            let adds_permanently = fault.kind.adds_machines() && !is_removed_again;
             if (keeps_setup && fault.is_setup()) || (adds_permanently && !incident_only_adds) {
                 kept_indices.push(index);
             }

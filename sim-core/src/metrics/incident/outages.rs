@@ -13,16 +13,9 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::slo_limit::{BILLION, SloLimit};
 use crate::util::histogram::PackedHistogram;
 use crate::util::time::{MILLISECOND, Nanos, SECOND};
-
-/// The error rate above which the service is down, unless the SLO states another.
-#[doc(hidden)]
-pub const DEFAULT_MAX_ERROR_RATE: f64 = 0.01;
-/// The p99 above which the service is down unless the SLO limits a percentile, as a multiple of the p99 of
-/// the [`Baseline`]. Without such a limit, a total pause would have no downtime unless requests time out.
-#[doc(hidden)]
-pub const DEFAULT_MAX_P99_FACTOR: u64 = 2;
 
 /// A peak counts only if it exceeds this many requests, plus the allowance for noise. A few bad
 /// requests in a row happen without any fault.
@@ -34,68 +27,6 @@ const NOISE_DEVIATIONS: f64 = 3.0;
 const MIN_PAUSE_NS: Nanos = SECOND;
 /// Fewer good requests than this cannot show that a limit of 1% holds.
 const MIN_PAUSE_REQUESTS: u64 = 100;
-const BILLION: f64 = 1e9;
-
-/// A limit of an SLO that can be checked for the requests of any time span.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SloLimit {
-    /// A limit on the error rate.
-    Errors {
-        /// The requests that may fail, per billion.
-        budget_ppb: u64,
-    },
-    /// A limit on a percentile of the latency.
-    Percentile {
-        /// The highest latency that is not slow.
-        limit_ns: Nanos,
-        /// The requests that may be slow, per billion.
-        budget_ppb: u64,
-    },
-    /// A limit on the mean latency. No single request is bad for it, so it does not affect the
-    /// downtime.
-    MeanLatency {
-        /// The highest mean.
-        limit_ns: Nanos,
-    },
-}
-
-#[doc(hidden)]
-impl SloLimit {
-    /// Creates the limit that allows this fraction of errors.
-    pub fn error_rate(max: f64) -> Self {
-        Self::Errors {
-            budget_ppb: (max * BILLION).round() as u64,
-        }
-    }
-
-    /// Creates a limit on a quantile of the latency, such as 0.99.
-    pub fn percentile(quantile: f64, limit_ns: Nanos) -> Self {
-        Self::Percentile {
-            limit_ns,
-            budget_ppb: ((1.0 - quantile) * BILLION).round() as u64,
-        }
-    }
-
-    /// Returns the limit on the p99 in nanoseconds, if this is one.
-    pub fn p99_limit_ns(self) -> Option<Nanos> {
-        match self {
-            Self::Percentile { limit_ns, .. } if self == Self::percentile(0.99, limit_ns) => {
-                Some(limit_ns)
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the fraction of the requests that may be bad, or `None` if none can be.
-    pub fn budget(self) -> Option<f64> {
-        match self {
-            Self::Errors { budget_ppb } | Self::Percentile { budget_ppb, .. } => {
-                Some(budget_ppb as f64 / BILLION)
-            }
-            Self::MeanLatency { .. } => None,
-        }
-    }
-}
 
 /// Totals of the requests that arrived in some time span.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

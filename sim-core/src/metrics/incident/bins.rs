@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use super::outages::BaselineRole;
+use super::plan::Incident;
+use crate::config::Scenario;
 use crate::config::events::Event;
-use crate::config::{Incident, Scenario};
 use crate::model::failure::RequestOutcome;
-use crate::model::incident::{BaselineRole, DEFAULT_MAX_P99_FACTOR, SloLimit};
+use crate::model::slo_limit::{DEFAULT_MAX_P99_FACTOR, SloLimit};
 use crate::util::ids::ServerId;
 use crate::util::time::{MILLISECOND, Nanos};
 
@@ -303,7 +305,7 @@ fn timeline_edges_of(incident: &Incident) -> Vec<Nanos> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::incident::Baseline;
+    use crate::metrics::incident::Baseline;
     use crate::tests::base_scenario_with;
 
     #[test]

@@ -4,15 +4,16 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::config::Incident;
+use super::bins::{ArrivalBins, spans};
+use super::outages::{
+    Baseline, BaselineRole, BaselineTotals, IncidentResult, Requests, SloViolations, Step,
+    Timeline, find_outages_ns, unite,
+};
+use super::plan::Incident;
 use crate::metrics::events::PeriodResult;
 use crate::metrics::run_result::RunResult;
 use crate::model::failure::RequestOutcome;
-use crate::model::incident::{
-    Baseline, BaselineRole, BaselineTotals, IncidentResult, Requests, SloLimit, SloViolations,
-    Step, Timeline, find_outages_ns, unite,
-};
-use crate::params::arrival_bins::{ArrivalBins, spans};
+use crate::model::slo_limit::SloLimit;
 use crate::util::histogram::{CoarseHistogram, LatencyHistogram};
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
