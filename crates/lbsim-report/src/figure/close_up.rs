@@ -11,12 +11,12 @@ use super::scale::Scale;
 /// An incident gets a close-up if it fills less than this share of the time axis. The axis has about
 /// five ticks, so the reader could not tell when a shorter incident starts and ends.
 const MAX_SHARE_OF_AXIS: f64 = 0.2;
-/// A time bin belongs to the incident if its error rate is at least that of the worst bin, divided
+/// An interval belongs to the incident if its error rate is at least that of the worst interval, divided
 /// by this factor. Lower rates are barely visible in the chart, and a healthy fleet can cause them too.
 const MAX_FACTOR_BELOW_PEAK: f64 = 10.0;
-/// A close-up shows at least this many time bins on each side of the incident, so that the reader
+/// A close-up shows at least this many intervals on each side of the incident, so that the reader
 /// sees the normal level.
-const MIN_MARGIN_BINS: Nanos = 2;
+const MIN_MARGIN_INTERVALS: Nanos = 2;
 
 /// Returns the start and the end of the close-up of `runs`, in seconds, for a time axis that spans
 /// `axis_s`. Returns `None` if the runs have neither outages nor errors, or if these are not short.
@@ -30,31 +30,31 @@ pub(super) fn find_window_s(runs: &[&IncidentResult], axis_s: [f64; 2]) -> Optio
         return None;
     }
 
-    let bin_ns = runs.iter().map(|run| run.timeline.bin_ns).max()?;
-    let margin_ns = (length_ns / 2).max(MIN_MARGIN_BINS * bin_ns);
+    let interval_ns = runs.iter().map(|run| run.timeline.interval_ns).max()?;
+    let margin_ns = (length_ns / 2).max(MIN_MARGIN_INTERVALS * interval_ns);
     Some([
         start_s.max(seconds(incident_ns.start.saturating_sub(margin_ns))),
         end_s.min(seconds(incident_ns.end + margin_ns)),
     ])
 }
 
-/// Returns the shortest period that contains the outages of all `runs`, and their time bins with
+/// Returns the shortest period that contains the outages of all `runs`, and their intervals with
 /// many errors.
 fn find_incident_ns(runs: &[&IncidentResult]) -> Option<Range<Nanos>> {
-    let failing_bins: Vec<_> = runs
+    let failing_intervals: Vec<_> = runs
         .iter()
-        .flat_map(|run| list_failing_bins(&run.timeline))
+        .flat_map(|run| list_failing_intervals(&run.timeline))
         .collect();
-    let error_rates = failing_bins.iter().map(|bin| bin.error_rate);
+    let error_rates = failing_intervals.iter().map(|interval| interval.error_rate);
     let peak_error_rate = error_rates.fold(0.0, f64::max);
 
     let mut periods_ns = Vec::new();
     for run in runs {
         periods_ns.extend(&run.outages_ns);
     }
-    for bin in &failing_bins {
-        if bin.error_rate >= peak_error_rate / MAX_FACTOR_BELOW_PEAK {
-            periods_ns.push(&bin.period_ns);
+    for interval in &failing_intervals {
+        if interval.error_rate >= peak_error_rate / MAX_FACTOR_BELOW_PEAK {
+            periods_ns.push(&interval.period_ns);
         }
     }
 
@@ -63,26 +63,26 @@ fn find_incident_ns(runs: &[&IncidentResult]) -> Option<Range<Nanos>> {
     Some(start_ns..end_ns)
 }
 
-/// A time bin in which requests failed.
-struct FailingBin {
+/// An interval in which requests failed.
+struct FailingInterval {
     period_ns: Range<Nanos>,
     error_rate: f64,
 }
 
-fn list_failing_bins(timeline: &Timeline) -> Vec<FailingBin> {
-    let mut bins = Vec::new();
+fn list_failing_intervals(timeline: &Timeline) -> Vec<FailingInterval> {
+    let mut intervals = Vec::new();
     let mut start_ns = timeline.start_ns;
     for (&requests, &errors) in timeline.requests.iter().zip(&timeline.errors) {
-        let end_ns = start_ns + timeline.bin_ns;
+        let end_ns = start_ns + timeline.interval_ns;
         if errors > 0 {
-            bins.push(FailingBin {
+            intervals.push(FailingInterval {
                 period_ns: start_ns..end_ns,
                 error_rate: errors as f64 / requests as f64,
             });
         }
         start_ns = end_ns;
     }
-    bins
+    intervals
 }
 
 /// Cuts `chart` to the times from `from_s` to `to_s`, and keeps its vertical axis.
@@ -131,7 +131,7 @@ mod tests {
         for [start_s, end_s] in outages_s {
             run.outages_ns.push(start_s * SECOND..end_s * SECOND);
         }
-        run.timeline.bin_ns = SECOND;
+        run.timeline.interval_ns = SECOND;
         run.timeline.requests = vec![1000; 100];
         run.timeline.errors = vec![0; 100];
         for (second, count) in errors {

@@ -28,8 +28,8 @@ pub use self::run::{Cost, FailedRun, Run, Runs};
 pub use self::simulation::FrameSink;
 use crate::plan::{Keep, OnFailure, Plan, RunId, RunSpec};
 
-/// A run keeps no timeline if `engine.sample_interval` gives it more bins than this.
-const MAX_TIMELINE_BINS: usize = 1_000;
+/// A run keeps no timeline if `engine.sample_interval` gives it more intervals than this.
+const MAX_TIMELINE_INTERVALS: usize = 1_000;
 
 impl Executor {
     /// Executes all runs of `plan` without saving them. Returns `None` if the executor was stopped.
@@ -173,14 +173,14 @@ fn extract_timeline(scenario: &Scenario, result: &RunResult) -> Option<Timeline>
     let first_bin = window.start.div_ceil(bin_ns);
     let end_bin = window.end / bin_ns;
     let bins = result.series.get(first_bin as usize..end_bin as usize)?;
-    if !is_needed || !(1..=MAX_TIMELINE_BINS).contains(&bins.len()) {
+    if !is_needed || !(1..=MAX_TIMELINE_INTERVALS).contains(&bins.len()) {
         return None;
     }
 
     let list = |value: fn(&SeriesBin) -> u64| bins.iter().map(value).collect();
     Some(Timeline {
         start_ns: first_bin * bin_ns,
-        bin_ns,
+        interval_ns: bin_ns,
         requests: list(|bin| bin.counts.arrived),
         errors: list(|bin| (bin.counts.error_rate() * bin.counts.arrived as f64).round() as u64),
         p99_ns: list(|bin| bin.latency_p99_ns),

@@ -213,10 +213,10 @@ fn is_complete_incident(incident: &IncidentResult) -> bool {
         && is_complete_timeline(&incident.timeline)
 }
 
-/// Returns whether `timeline` has each of its values for each bin.
+/// Returns whether `timeline` has each of its values for each interval.
 const fn is_complete_timeline(timeline: &Timeline) -> bool {
-    let bins = timeline.requests.len();
-    timeline.errors.len() == bins && timeline.p99_ns.len() == bins
+    let intervals = timeline.requests.len();
+    timeline.errors.len() == intervals && timeline.p99_ns.len() == intervals
 }
 
 impl StoredRun {

@@ -1,9 +1,18 @@
 //! Divides a run with faults into the bins in which requests are counted by their time of arrival.
+//!
+//! Each kind of time span has one purpose:
+//!
+//! | Span | Purpose | Length |
+//! |---|---|---|
+//! | *period* | One row of the results by fault | From the start of one fault to the start of the next |
+//! | *step* | One term of the sum that finds the outages | Grows with the time since the incident started |
+//! | *interval* | One point of the timeline | The same for all intervals |
+//! | *bin* | One set of counters | So short that every other span consists of whole bins |
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::outages::BaselineRole;
+use super::baseline::BaselineRole;
 use super::plan::Incident;
 use crate::config::Scenario;
 use crate::config::events::Event;
@@ -12,15 +21,15 @@ use crate::model::slo_limit::{DEFAULT_MAX_P99_FACTOR, SloLimit};
 use crate::util::ids::ServerId;
 use crate::util::time::{MILLISECOND, Nanos};
 
-/// The width of the first steps in which outages are searched.
+/// The length of the first steps.
 const MIN_STEP_NS: Nanos = 10 * MILLISECOND;
-/// A later step is as wide as the time since the start of the incident, divided by this. So their
-/// number grows slowly, and their edges do not depend on the length of the run.
+/// A later step is as long as the time since the start of the incident, divided by this. So the number
+/// of steps grows slowly, and their starts do not depend on the length of the run.
 const STEPS_PER_ELAPSED: u64 = 100;
-/// The bins of a timeline from the start of the incident on.
-const TIMELINE_BINS: u64 = 95;
-/// The bins of a timeline before the incident, as far as the run has that time.
-const TIMELINE_BINS_BEFORE: u64 = 5;
+/// The intervals of a timeline from the start of the incident on.
+const TIMELINE_INTERVALS: u64 = 95;
+/// The intervals of a timeline before the incident, as far as the run has that time.
+const TIMELINE_INTERVALS_BEFORE: u64 = 5;
 
 /// The bins of a run. Every time span that a result describes consists of whole bins.
 #[derive(Clone, Debug)]
@@ -29,16 +38,20 @@ pub(crate) struct ArrivalBins {
     pub(crate) starts_ns: Vec<Nanos>,
     /// What each bin belongs to.
     pub(crate) bins: Vec<Bin>,
-    /// The starts of the time spans that have an exact histogram of latencies, beginning with 0.
-    pub(crate) segment_starts_ns: Vec<Nanos>,
-    /// The edges of the steps in which outages are searched.
-    pub(crate) step_edges_ns: Vec<Nanos>,
-    /// The edges of the bins of the timeline.
-    pub(crate) timeline_edges_ns: Vec<Nanos>,
-    /// The edges of the parts of the window between the starts and the ends of faults.
-    pub(crate) part_edges_ns: Vec<Nanos>,
-    /// See [`Scenario::period_starts_ns`].
-    pub(crate) period_starts_ns: Vec<Nanos>,
+    /// The time from which each exact histogram counts the latencies, beginning with 0. Such a histogram is
+    /// too large to keep one for each bin.
+    pub(crate) histogram_starts_ns: Vec<Nanos>,
+    /// The start of each interval, beginning with 0. The first and the last interval hold the time before and
+    /// after the timeline, so they have any length.
+    pub(crate) interval_starts_ns: Vec<Nanos>,
+    /// The steps, from the start of the incident to the end of the window.
+    pub(crate) steps_ns: Vec<Range<Nanos>>,
+    /// The periods. See [`Scenario::period_starts_ns`].
+    pub(crate) periods_ns: Vec<Range<Nanos>>,
+    /// The time of the window in which a temporary fault is active, divided wherever a fault starts or ends.
+    pub(crate) during_ns: Vec<Range<Nanos>>,
+    /// The time of the window after the last start or end of a fault.
+    pub(crate) after_faults_ns: Range<Nanos>,
     /// See [`Scenario::incident`].
     pub(crate) incident: Option<Incident>,
     /// The [`Scenario::measured_limits`], followed by the default limit on the p99 if that applies.
@@ -67,10 +80,10 @@ struct Stall {
 /// One of the [`ArrivalBins`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bin {
-    /// An index into [`ArrivalBins::segment_starts_ns`].
-    pub(crate) segment: usize,
-    /// The number of [`ArrivalBins::timeline_edges_ns`] up to its start.
-    pub(crate) timeline_edge: usize,
+    /// An index into [`ArrivalBins::histogram_starts_ns`].
+    pub(crate) histogram: usize,
+    /// An index into [`ArrivalBins::interval_starts_ns`].
+    pub(crate) interval: usize,
     /// No latency up to this is too slow here. It is 0 unless the baseline exceeds the default limit on the p99.
     pub(crate) min_limit_ns: Nanos,
 }
@@ -88,7 +101,7 @@ impl ArrivalBins {
     }
 
     /// Adds the default limit on the p99. The limit rises wherever the baseline itself exceeds it, so that
-    /// the baseline's own slow periods are no downtime.
+    /// the baseline's own slow intervals are no downtime.
     fn add_default_p99_limit(&mut self, role: &BaselineRole) {
         let BaselineRole::CompareWith(baseline) = role else {
             // The limit follows from this run, so only a request that times out is too slow.
@@ -104,7 +117,7 @@ impl ArrivalBins {
         for bin in &mut self.bins {
             // Chance alone puts the p99 of many intervals above the usual p99. Both runs have the same
             // requests, so a rise there would excuse exactly the requests that the fault makes too slow.
-            if let Some(&p99_ns) = baseline.p99_ns.get(bin.timeline_edge)
+            if let Some(&p99_ns) = baseline.p99_ns.get(bin.interval)
                 && p99_ns > limit_ns
             {
                 bin.min_limit_ns = DEFAULT_MAX_P99_FACTOR * p99_ns;
@@ -122,16 +135,25 @@ impl ArrivalBins {
         let incident = scenario.incident();
         let events = scenario.events();
 
-        let part_edges_ns = part_edges_of(&period_starts_ns, &window, incident.as_ref());
-        let segment_starts_ns = segment_starts_of(&part_edges_ns, incident.as_ref());
-        let step_edges_ns = incident.as_ref().map_or_else(Vec::new, step_edges_of);
-        let timeline_edges_ns = incident.as_ref().map_or_else(Vec::new, timeline_edges_of);
+        let period_bounds_ns = [&period_starts_ns[..], &[window.end]].concat();
+        let temporary_ns = incident.as_ref().map_or(&[][..], |it| &it.temporary_ns);
+        let fault_bounds_ns = add_ends_of_faults(&period_bounds_ns, temporary_ns, &window);
+        let during_ns = spans(&fault_bounds_ns)
+            .filter(|time_ns| temporary_ns.iter().any(|it| it.contains(&time_ns.start)))
+            .collect();
+        let last_fault_bound_ns = fault_bounds_ns.iter().rfind(|&&ns| ns < window.end);
+        let after_faults_ns = *last_fault_bound_ns.unwrap_or(&window.start)..window.end;
 
-        // A bin starts at every edge, so that each of the other time spans consists of whole bins.
+        let histogram_starts_ns = histogram_starts_of(&fault_bounds_ns, incident.as_ref());
+        let step_bounds_ns = incident.as_ref().map_or_else(Vec::new, step_bounds_of);
+        let mut interval_starts_ns = vec![0];
+        interval_starts_ns.extend(incident.iter().flat_map(timeline_bounds_of));
+
+        // A bin starts wherever another span starts or ends, so that each span consists of whole bins.
         let mut bin_starts: BTreeSet<Nanos> = BTreeSet::new();
-        bin_starts.extend(&segment_starts_ns);
-        bin_starts.extend(&step_edges_ns);
-        bin_starts.extend(&timeline_edges_ns);
+        bin_starts.extend(&histogram_starts_ns);
+        bin_starts.extend(&step_bounds_ns);
+        bin_starts.extend(&interval_starts_ns);
         bin_starts.extend(events.iter().map(|event| event.at_ns.min(window.end)));
         if let Some(incident) = &incident {
             bin_starts.extend([incident.before_ns.start, incident.before_ns.end]);
@@ -140,8 +162,8 @@ impl ArrivalBins {
         let bins = bin_starts
             .iter()
             .map(|&start_ns| Bin {
-                segment: segment_starts_ns.partition_point(|&ns| ns <= start_ns) - 1,
-                timeline_edge: timeline_edges_ns.partition_point(|&ns| ns <= start_ns),
+                histogram: find_span(&histogram_starts_ns, start_ns),
+                interval: find_span(&interval_starts_ns, start_ns),
                 min_limit_ns: 0,
             })
             .collect();
@@ -155,11 +177,12 @@ impl ArrivalBins {
         Some(Self {
             bins,
             starts_ns: Vec::from_iter(bin_starts),
-            segment_starts_ns,
-            step_edges_ns,
-            timeline_edges_ns,
-            part_edges_ns,
-            period_starts_ns,
+            histogram_starts_ns,
+            interval_starts_ns,
+            steps_ns: spans(&step_bounds_ns).collect(),
+            periods_ns: spans(&period_bounds_ns).collect(),
+            during_ns,
+            after_faults_ns,
             incident,
             limits: scenario.measured_limits.clone(),
             baseline: BaselineRole::None,
@@ -174,9 +197,7 @@ impl ArrivalBins {
     /// Returns the index of the bin that contains `at_ns`.
     #[inline]
     pub(crate) fn index_of(&self, at_ns: Nanos) -> usize {
-        self.starts_ns
-            .partition_point(|&start_ns| start_ns <= at_ns)
-            - 1
+        find_span(&self.starts_ns, at_ns)
     }
 
     /// Returns the time for which a request counts that was in flight during `time_ns`. `server` is that of
@@ -229,26 +250,29 @@ impl ArrivalBins {
     }
 }
 
-/// Returns the sorted times that divide `window` into parts: the starts of the periods, the ends of
-/// temporary faults, and the end of the window.
-fn part_edges_of(
-    period_starts_ns: &[Nanos],
-    window: &Range<Nanos>,
-    incident: Option<&Incident>,
-) -> Vec<Nanos> {
-    let mut edges = BTreeSet::from([window.end]);
-    edges.extend(period_starts_ns);
-    if let Some(incident) = incident {
-        let ends_ns = incident.temporary_ns.iter().map(|time_ns| time_ns.end);
-        edges.extend(ends_ns.filter(|end_ns| window.contains(end_ns)));
-    }
-    Vec::from_iter(edges)
+/// Returns the index of the span that contains `at_ns`. `starts_ns` are ascending, and begin with 0.
+#[inline]
+fn find_span(starts_ns: &[Nanos], at_ns: Nanos) -> usize {
+    starts_ns.partition_point(|&start_ns| start_ns <= at_ns) - 1
 }
 
-/// Returns the sorted starts of the time spans that get an exact histogram, beginning with 0.
-fn segment_starts_of(part_edges_ns: &[Nanos], incident: Option<&Incident>) -> Vec<Nanos> {
+/// Returns `bounds_ns` and the ends of the temporary faults that lie in `window`, in ascending order.
+fn add_ends_of_faults(
+    bounds_ns: &[Nanos],
+    temporary_ns: &[Range<Nanos>],
+    window: &Range<Nanos>,
+) -> Vec<Nanos> {
+    let mut bounds: BTreeSet<Nanos> = bounds_ns.iter().copied().collect();
+    let ends_ns = temporary_ns.iter().map(|time_ns| time_ns.end);
+    bounds.extend(ends_ns.filter(|end_ns| window.contains(end_ns)));
+    Vec::from_iter(bounds)
+}
+
+/// Returns [`ArrivalBins::histogram_starts_ns`]. A new histogram starts at each of `fault_bounds_ns`, and with
+/// the time that shows the service after the incident.
+fn histogram_starts_of(fault_bounds_ns: &[Nanos], incident: Option<&Incident>) -> Vec<Nanos> {
     let mut starts: BTreeSet<Nanos> = BTreeSet::from([0]);
-    starts.extend(part_edges_ns);
+    starts.extend(fault_bounds_ns);
     if let Some(incident) = incident {
         starts.insert(incident.afterward_ns.start);
     }
@@ -271,34 +295,36 @@ fn stalls_of(events: Vec<Event>) -> Vec<Stall> {
     stalls
 }
 
-/// Iterates over the time spans between ascending `edges_ns`.
-pub(crate) fn spans(edges_ns: &[Nanos]) -> impl Iterator<Item = Range<Nanos>> {
-    edges_ns.windows(2).map(|pair| pair[0]..pair[1])
+/// Iterates over the time spans between ascending `bounds_ns`.
+pub(super) fn spans(bounds_ns: &[Nanos]) -> impl Iterator<Item = Range<Nanos>> {
+    bounds_ns.windows(2).map(|pair| pair[0]..pair[1])
 }
 
-/// Returns the edges of steps that grow with the time since the start of the incident.
-fn step_edges_of(incident: &Incident) -> Vec<Nanos> {
+/// Returns the start of each step, and the end of the last step.
+fn step_bounds_of(incident: &Incident) -> Vec<Nanos> {
     let end_ns = incident.afterward_ns.end;
-    let mut edges = BTreeSet::from([end_ns]);
-    edges.extend(&incident.changes_ns);
+    let mut bounds = BTreeSet::from([end_ns]);
+    bounds.extend(&incident.changes_ns);
 
     let mut at_ns = incident.start_ns;
     while at_ns < end_ns {
-        edges.insert(at_ns);
+        bounds.insert(at_ns);
         let elapsed_ns = at_ns - incident.start_ns;
         at_ns += (elapsed_ns / STEPS_PER_ELAPSED).max(MIN_STEP_NS);
     }
 
-    Vec::from_iter(edges)
+    Vec::from_iter(bounds)
 }
 
-fn timeline_edges_of(incident: &Incident) -> Vec<Nanos> {
-    let bin_ns = ((incident.afterward_ns.end - incident.start_ns) / TIMELINE_BINS).max(1);
-    let before = TIMELINE_BINS_BEFORE.min(incident.start_ns / bin_ns);
-    let start_ns = incident.start_ns - before * bin_ns;
-    let edges_ns = (0..=before + TIMELINE_BINS).map(|bin| start_ns + bin * bin_ns);
-    edges_ns
-        .filter(|&ns| ns <= incident.afterward_ns.end)
+/// Returns the start of each interval of the timeline, and the end of the last interval.
+fn timeline_bounds_of(incident: &Incident) -> Vec<Nanos> {
+    let end_ns = incident.afterward_ns.end;
+    let interval_ns = ((end_ns - incident.start_ns) / TIMELINE_INTERVALS).max(1);
+    let before = TIMELINE_INTERVALS_BEFORE.min(incident.start_ns / interval_ns);
+    let start_ns = incident.start_ns - before * interval_ns;
+    (0..=before + TIMELINE_INTERVALS)
+        .map(|interval| start_ns + interval * interval_ns)
+        .filter(|&ns| ns <= end_ns)
         .collect()
 }
 
@@ -321,9 +347,9 @@ mod tests {
         let bins = ArrivalBins::with_baseline(&scenario, role).expect("a fault");
 
         assert_eq!(bins.limits.last(), Some(&SloLimit::percentile(0.99, 200)));
-        for (timeline_edge, expected_ns) in [(1, 0), (2, 402)] {
+        for (interval, expected_ns) in [(1, 0), (2, 402)] {
             let mut all = bins.bins.iter();
-            let bin = all.find(|bin| bin.timeline_edge == timeline_edge);
+            let bin = all.find(|bin| bin.interval == interval);
             assert_eq!(bin.expect("a bin").min_limit_ns, expected_ns);
         }
     }

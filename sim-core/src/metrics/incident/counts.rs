@@ -1,15 +1,14 @@
 //! Counts the requests of a run with faults by their time of arrival, and derives the results of its
-//! periods and of its incident.
+//! periods and of its incident. [`super::bins`] defines the bins, periods, steps and intervals.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::baseline::{Baseline, BaselineRole, BaselineTotals};
 use super::bins::{ArrivalBins, spans};
-use super::outages::{
-    Baseline, BaselineRole, BaselineTotals, IncidentResult, Requests, SloViolations, Step,
-    Timeline, find_outages_ns, unite,
-};
+use super::outages::{SloViolations, Step, find_outages_ns, unite};
 use super::plan::Incident;
+use super::result::{IncidentResult, Requests, Timeline};
 use crate::metrics::events::PeriodResult;
 use crate::metrics::run_result::RunResult;
 use crate::model::failure::RequestOutcome;
@@ -77,10 +76,10 @@ pub(crate) struct ByArrival {
     pub(crate) failures: BadByBin,
     /// Each limit of the SLO, and the requests that are too slow for it.
     limits: Vec<(SloLimit, BadByBin)>,
-    /// The latencies of each segment.
-    latencies: Vec<LatencyHistogram>,
-    /// The latencies before each edge of the timeline, and after the last.
-    timeline: Vec<CoarseHistogram>,
+    /// The latencies from each of [`ArrivalBins::histogram_starts_ns`] to the next.
+    histograms: Vec<LatencyHistogram>,
+    /// The latencies of each interval.
+    intervals: Vec<CoarseHistogram>,
 }
 
 impl ByArrival {
@@ -89,7 +88,6 @@ impl ByArrival {
         let Some(bins) = bins else {
             return Self::default();
         };
-        let edges = 0..=bins.timeline_edges_ns.len();
         Self {
             responses: vec![Responses::default(); bins.bins.len()],
             limits: bins
@@ -97,8 +95,8 @@ impl ByArrival {
                 .iter()
                 .map(|&limit| (limit, BadByBin::default()))
                 .collect(),
-            latencies: vec![LatencyHistogram::default(); bins.segment_starts_ns.len()],
-            timeline: edges.map(|_| CoarseHistogram::default()).collect(),
+            histograms: vec![LatencyHistogram::default(); bins.histogram_starts_ns.len()],
+            intervals: vec![CoarseHistogram::default(); bins.interval_starts_ns.len()],
             ..Self::default()
         }
     }
@@ -126,8 +124,8 @@ impl ByArrival {
         responses.latency_sum_ns += u128::from(latency_ns);
 
         let bin = &bins.bins[index];
-        self.timeline[bin.timeline_edge].record(latency_ns);
-        self.latencies[bin.segment].record(latency_ns);
+        self.intervals[bin.interval].record(latency_ns);
+        self.histograms[bin.histogram].record(latency_ns);
 
         // A request that timed out got no response, so it misses a limit above the timeout too.
         let is_timed_out = outcome == RequestOutcome::TimedOut;
@@ -155,36 +153,37 @@ impl ByArrival {
 
     /// Adds the counts of another task to these.
     pub(crate) fn absorb(&mut self, mut other: Self) {
-        for (sum, part) in self.responses.iter_mut().zip(other.responses) {
-            sum.count += part.count;
-            sum.succeeded += part.succeeded;
-            sum.latency_sum_ns += part.latency_sum_ns;
+        for (sum, added) in self.responses.iter_mut().zip(other.responses) {
+            sum.count += added.count;
+            sum.succeeded += added.succeeded;
+            sum.latency_sum_ns += added.latency_sum_ns;
         }
-        for ((_, sum), (_, part)) in self.limits.iter_mut().zip(&other.limits) {
-            sum.merge(part);
+        for ((_, sum), (_, added)) in self.limits.iter_mut().zip(&other.limits) {
+            sum.merge(added);
         }
-        for (sum, part) in self.latencies.iter_mut().zip(&other.latencies) {
-            sum.merge(part);
+        for (sum, added) in self.histograms.iter_mut().zip(&other.histograms) {
+            sum.merge(added);
         }
-        for (sum, part) in self.timeline.iter_mut().zip(&mut other.timeline) {
-            sum.absorb(part);
+        for (sum, added) in self.intervals.iter_mut().zip(&mut other.intervals) {
+            sum.absorb(added);
         }
     }
 
     /// Adds the periods and the incident to `result`. These counts must have all requests of the run.
     pub(crate) fn finish(&self, bins: &ArrivalBins, result: &mut RunResult) {
         let counts = Counts { counts: self, bins };
-        let window_end_ns = *bins
-            .starts_ns
-            .last()
-            .expect("the last bin follows the window");
-        let period_edges_ns = [&bins.period_starts_ns[..], &[window_end_ns]].concat();
-        result.periods = spans(&period_edges_ns)
-            .map(|time_ns| counts.period(time_ns))
-            .collect();
-        result.period_latencies = spans(&period_edges_ns)
-            .map(|time_ns| (&counts.latencies(&[time_ns])).into())
-            .collect();
+        for period_ns in &bins.periods_ns {
+            let latencies = counts.latencies(std::slice::from_ref(period_ns));
+            let requests = counts.requests_in(period_ns);
+            result.periods.push(PeriodResult {
+                start_ns: period_ns.start,
+                arrived: requests.count,
+                failed: requests.failed,
+                p99_ns: latencies.quantile_ns(P99),
+            });
+            result.period_latencies.push((&latencies).into());
+        }
+
         if let Some(incident) = &bins.incident {
             counts.add_incident(incident, result);
         }
@@ -291,15 +290,15 @@ impl Counts<'_> {
         };
 
         // In changing traffic, the p99 of the whole run is that of its peaks, and would hide other outages.
-        let timeline = &self.counts.timeline;
-        let usual_p99_ns = match median_p99_ns(timeline) {
+        let intervals = &self.counts.intervals;
+        let usual_p99_ns = match median_p99_ns(intervals) {
             Some(median_ns) if self.has_changing_traffic() => Some(median_ns),
             _ => result.latency.quantile_ns(P99),
         };
 
         Baseline {
             usual_p99_ns,
-            p99_ns: timeline.iter().map(|it| it.quantile_ns(P99)).collect(),
+            p99_ns: intervals.iter().map(|it| it.quantile_ns(P99)).collect(),
             bad: (0..self.counts.limits.len()).map(bad).collect(),
             latency: (&result.latency).into(),
             totals: BaselineTotals {
@@ -345,12 +344,8 @@ impl Counts<'_> {
 
     fn latencies(&self, spans_ns: &[Range<Nanos>]) -> LatencyHistogram {
         let mut sum = LatencyHistogram::default();
-        for (start_ns, latencies) in self
-            .bins
-            .segment_starts_ns
-            .iter()
-            .zip(&self.counts.latencies)
-        {
+        let starts_ns = &self.bins.histogram_starts_ns;
+        for (start_ns, latencies) in starts_ns.iter().zip(&self.counts.histograms) {
             if spans_ns.iter().any(|time_ns| time_ns.contains(start_ns)) {
                 sum.merge(latencies);
             }
@@ -364,37 +359,28 @@ impl Counts<'_> {
             return Vec::new();
         };
 
-        let step = |step_ns: Range<Nanos>| Step {
+        let step = |step_ns: &Range<Nanos>| Step {
             start_ns: step_ns.start,
             end_ns: step_ns.end,
             follows_change: incident.changes_ns.binary_search(&step_ns.start).is_ok(),
-            requests: self.requests_in(&step_ns).count,
-            bad: self.bad(limit, &step_ns),
-            baseline_bad: self.excused_bad(limit, &step_ns, Purpose::Outages),
+            requests: self.requests_in(step_ns).count,
+            bad: self.bad(limit, step_ns),
+            baseline_bad: self.excused_bad(limit, step_ns, Purpose::Outages),
         };
-        let steps: Vec<Step> = spans(&self.bins.step_edges_ns).map(step).collect();
+        let steps: Vec<Step> = self.bins.steps_ns.iter().map(step).collect();
         find_outages_ns(&steps, budget)
     }
 
-    fn period(&self, time_ns: Range<Nanos>) -> PeriodResult {
-        let requests = self.requests_in(&time_ns);
-        PeriodResult {
-            start_ns: time_ns.start,
-            arrived: requests.count,
-            failed: requests.failed,
-            p99_ns: self.latencies(&[time_ns]).quantile_ns(P99),
-        }
-    }
-
     fn timeline(&self) -> Timeline {
-        let edges_ns = &self.bins.timeline_edges_ns;
+        // The first and the last interval lie outside the timeline.
+        let bounds_ns = &self.bins.interval_starts_ns[1..];
         let mut timeline = Timeline {
-            start_ns: edges_ns[0],
-            bin_ns: edges_ns[1] - edges_ns[0],
+            start_ns: bounds_ns[0],
+            interval_ns: bounds_ns[1] - bounds_ns[0],
             ..Timeline::default()
         };
-        for (time_ns, latencies) in spans(edges_ns).zip(&self.counts.timeline[1..]) {
-            let requests = self.requests_in(&time_ns);
+        for (interval_ns, latencies) in spans(bounds_ns).zip(&self.counts.intervals[1..]) {
+            let requests = self.requests_in(&interval_ns);
             timeline.requests.push(requests.count);
             timeline.errors.push(requests.failed);
             timeline.p99_ns.push(latencies.quantile_ns(P99));
@@ -404,7 +390,7 @@ impl Counts<'_> {
 
     /// Adds the outages of `incident` to `result`, and the requests before, during and after it.
     fn add_incident(&self, incident: &Incident, result: &mut RunResult) {
-        let during_ns = self.during_ns(incident);
+        let during_ns = &self.bins.during_ns;
         let afterward_ns = [self.afterward_ns(incident)];
         let afterward = self.requests(&afterward_ns);
 
@@ -417,7 +403,7 @@ impl Counts<'_> {
             outages_ns.extend(self.outages_ns(incident, limit));
         }
 
-        result.during_latency = (&self.latencies(&during_ns)).into();
+        result.during_latency = (&self.latencies(during_ns)).into();
         result.afterward_latency = (&self.latencies(&afterward_ns)).into();
         result.incident = Some(IncidentResult {
             start_ns: incident.start_ns,
@@ -429,18 +415,10 @@ impl Counts<'_> {
             before: self.requests_in(&incident.before_ns),
             baseline: None,
             afterward,
-            during: self.requests(&during_ns),
+            during: self.requests(during_ns),
             changes_forever: incident.changes_forever(),
             timeline: self.timeline(),
         });
-    }
-
-    /// Returns the parts of the measurement window in which a temporary fault is active.
-    fn during_ns(&self, incident: &Incident) -> Vec<Range<Nanos>> {
-        let faults_ns = &incident.temporary_ns;
-        spans(&self.bins.part_edges_ns)
-            .filter(|part| faults_ns.iter().any(|span| span.contains(&part.start)))
-            .collect()
     }
 
     /// Returns the time span whose requests show the service after `incident`.
@@ -449,10 +427,8 @@ impl Counts<'_> {
             return incident.afterward_ns.clone();
         }
 
-        // Closed-loop clients that all wait for a response send no request, so use the whole last part.
-        spans(&self.bins.part_edges_ns)
-            .last()
-            .expect("the window is not empty")
+        // Closed-loop clients that all wait for a response send no request, so use all the time after the faults.
+        self.bins.after_faults_ns.clone()
     }
 }
 
@@ -460,7 +436,7 @@ impl Counts<'_> {
 mod tests {
     use super::*;
 
-    /// Each interval is a number of responses and their latency, which is the upper edge of a bucket.
+    /// Each interval is a number of responses and their latency, which is the highest value of a bucket.
     #[test]
     fn the_median_p99_weighs_the_time_and_pools_intervals_with_few_responses() {
         for (intervals, expected_ns) in [

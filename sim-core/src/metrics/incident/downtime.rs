@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::outages::{IncidentResult, Requests};
+use super::result::{IncidentResult, Requests};
 use crate::config::{Fault, FaultKind, Scenario};
 use crate::metrics::columns::MetricId;
 use crate::metrics::run_metrics::{RunMetrics, median};

@@ -1,4 +1,4 @@
-//! What a run measures about an incident, and the rule for its downtime.
+//! Finds the outages of a run, and so defines its downtime.
 //!
 //! A request is *bad* for a limit on the error rate if it fails, and for a limit on a percentile if it
 //! is slower. Each limit has a *budget*: the share of the requests that may be bad. From each scheduled
@@ -7,15 +7,11 @@
 //! requests up to each clear peak form *outages*, and the downtime is their total length. After the
 //! first outage, the sum no longer falls below 0, so that healthy time does not hide another one.
 //!
-//! If the run has a [`Baseline`], the baseline's bad requests are subtracted from those of the run.
+//! If the run has a baseline, the baseline's bad requests are subtracted from those of the run.
 
 use std::ops::Range;
 
-use serde::{Deserialize, Serialize};
-
-use crate::model::slo_limit::{BILLION, SloLimit};
-use crate::util::histogram::PackedHistogram;
-use crate::util::time::{MILLISECOND, Nanos, SECOND};
+use crate::util::time::{Nanos, SECOND};
 
 /// A peak counts only if it exceeds this many requests, plus the allowance for noise. A few bad
 /// requests in a row happen without any fault.
@@ -27,181 +23,6 @@ const NOISE_DEVIATIONS: f64 = 3.0;
 const MIN_PAUSE_NS: Nanos = SECOND;
 /// Fewer good requests than this cannot show that a limit of 1% holds.
 const MIN_PAUSE_REQUESTS: u64 = 100;
-
-/// Totals of the requests that arrived in some time span.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Requests {
-    /// Their number.
-    pub count: u64,
-    /// Those that failed.
-    pub failed: u64,
-    /// Those that have a latency.
-    pub with_latency: u64,
-    /// The sum of those latencies.
-    pub latency_sum_ns: u128,
-    /// Those that are bad for each limit of the run, less those of its [`Baseline`]. In steady traffic, all
-    /// errors count.
-    pub bad: Vec<u64>,
-}
-
-impl Requests {
-    /// Returns the fraction that failed, or `None` if there are no requests.
-    pub fn error_rate(&self) -> Option<f64> {
-        (self.count > 0).then(|| self.failed as f64 / self.count as f64)
-    }
-
-    /// Returns the mean latency in milliseconds, or `None` if no request has a latency.
-    pub(crate) fn mean_latency_ms(&self) -> Option<f64> {
-        let sum_ms = self.latency_sum_ns as f64 / MILLISECOND as f64;
-        (self.with_latency > 0).then(|| sum_ms / self.with_latency as f64)
-    }
-
-    /// Returns by how much the requests exceed the limit at `index` of their run. It is not positive
-    /// if they meet it, and can be summed over runs.
-    pub(crate) fn excess(&self, index: usize, limit: SloLimit) -> f64 {
-        let bad_ppb = self.bad[index] as f64 * BILLION;
-        match limit {
-            SloLimit::Errors { budget_ppb } => bad_ppb - budget_ppb as f64 * self.count as f64,
-            SloLimit::Percentile { budget_ppb, .. } => {
-                bad_ppb - budget_ppb as f64 * self.with_latency as f64
-            }
-            SloLimit::MeanLatency { limit_ns } => {
-                self.latency_sum_ns as f64 - limit_ns as f64 * self.with_latency as f64
-            }
-        }
-    }
-
-    /// Returns whether the requests exceed the limit at `index` of their run. If the limit has a budget,
-    /// the bad requests must be too many to be chance.
-    pub(crate) fn clearly_exceed(&self, index: usize, limit: SloLimit) -> bool {
-        let excess = self.excess(index, limit);
-        if limit.budget().is_none() {
-            return excess > 0.0;
-        }
-        let excess_requests = excess / BILLION;
-        is_beyond_noise(excess_requests, self.bad[index] as f64 - excess_requests)
-    }
-}
-
-/// The requests of a run by their time of arrival, in bins of equal width.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timeline {
-    /// The start of the first bin. The incident starts with a bin, shortly after it.
-    pub start_ns: Nanos,
-    /// The width of a bin.
-    pub bin_ns: Nanos,
-    /// The requests of each bin.
-    pub requests: Vec<u64>,
-    /// Those that failed.
-    pub errors: Vec<u64>,
-    /// Their p99 latency to within 3%, or 0 if none has a latency.
-    pub p99_ns: Vec<Nanos>,
-}
-
-/// The part that a run plays in the comparison of an incident with its [`Baseline`]. See
-/// [`Scenario::needs_baseline`](crate::Scenario::needs_baseline).
-#[derive(Clone, Debug, Default)]
-pub enum BaselineRole {
-    /// The run has no baseline.
-    #[default]
-    None,
-    /// The run leaves out the faults of the incident, and gives a
-    /// [`RunResult::baseline`](crate::RunResult::baseline).
-    Measure,
-    /// The incident is compared with this baseline of the same scenario and replication.
-    CompareWith(Box<Baseline>),
-}
-
-/// The measurements of the same requests without the faults of the incident. They are counted in the bins
-/// of the run with the faults.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Baseline {
-    /// The usual p99 latency, or `None` if no request has a latency.
-    pub(crate) usual_p99_ns: Option<Nanos>,
-    /// The p99 latency before each edge of the timeline and after the last, or 0 if no request has a latency.
-    pub(crate) p99_ns: Vec<Nanos>,
-    /// For each limit, the bad requests of each bin.
-    pub(crate) bad: Vec<Vec<u64>>,
-    /// The latencies of the measurement window.
-    pub(crate) latency: PackedHistogram,
-    /// The totals, which the run with the incident keeps.
-    pub totals: BaselineTotals,
-}
-
-/// What a run with an incident keeps of its [`Baseline`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BaselineTotals {
-    /// The requests of the measurement window.
-    pub measured: Requests,
-    /// The number of all simulated requests, including those of the warm-up and the cooldown.
-    pub simulated_requests: u64,
-    /// See [`RunResult::unfinished_ns`](crate::RunResult::unfinished_ns).
-    pub unfinished_ns: Option<Nanos>,
-    /// Whether the queues kept growing. The latencies of such a baseline excuse almost any delay.
-    /// This is examined only if the baseline keeps faults at 0 s, and is otherwise false.
-    pub has_growing_queues: bool,
-}
-
-/// The measurements of an incident. Requests count by their arrival.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IncidentResult {
-    /// The time of the first change, or the start of the measurement window if the warm-up has a change.
-    pub start_ns: Nanos,
-    /// The time of the last change.
-    pub last_change_ns: Nanos,
-    /// Whether a fault repeats until the end of any run.
-    pub has_endless_fault: bool,
-    /// The limits against which the run was measured. The default limit on the p99, if any, is the last.
-    pub limits: Vec<SloLimit>,
-    /// The time spans in which the arriving requests violate any limit. They are ascending, do not
-    /// overlap, and end within the measurement window.
-    pub outages_ns: Vec<Range<Nanos>>,
-    /// Whether all closed-loop clients wait from the last change to the end. They then send no
-    /// request that could violate a limit.
-    pub is_stuck: bool,
-    /// The last third of the time before the first change, which may lie in the warm-up.
-    pub before: Requests,
-    /// The totals of the [`Baseline`], if the run was compared with one.
-    pub baseline: Option<BaselineTotals>,
-    /// The last third of the time after the last change.
-    pub afterward: Requests,
-    /// All the time in which a temporary fault is active.
-    pub during: Requests,
-    /// Whether the faults or the traffic never stop changing.
-    pub changes_forever: bool,
-    /// The course of the incident.
-    pub timeline: Timeline,
-}
-
-impl IncidentResult {
-    /// Returns the total length of the outages.
-    pub fn downtime_ns(&self) -> Nanos {
-        self.outages_ns
-            .iter()
-            .map(|outage| outage.end - outage.start)
-            .sum()
-    }
-
-    /// Returns the part of the downtime that lies in `time_ns`, or `None` if that ends before the
-    /// incident starts.
-    #[doc(hidden)]
-    pub fn downtime_in_ns(&self, time_ns: &Range<Nanos>) -> Option<Nanos> {
-        let overlap_ns = |outage: &Range<Nanos>| {
-            let end_ns = outage.end.min(time_ns.end);
-            end_ns.saturating_sub(outage.start.max(time_ns.start))
-        };
-        (time_ns.end > self.start_ns).then(|| self.outages_ns.iter().map(overlap_ns).sum())
-    }
-
-    /// Returns the requests that show the service without the incident: those of the baseline, or else
-    /// those before the first change.
-    #[doc(hidden)]
-    pub fn unaffected(&self) -> &Requests {
-        self.baseline
-            .as_ref()
-            .map_or(&self.before, |baseline| &baseline.measured)
-    }
-}
 
 /// The requests that are bad for one limit, in some time span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -236,7 +57,7 @@ pub(crate) struct Step {
     pub(crate) follows_change: bool,
     pub(crate) requests: u64,
     pub(crate) bad: SloViolations,
-    /// The bad requests of the [`Baseline`], which can be more.
+    /// The bad requests of the baseline, which can be more.
     pub(crate) baseline_bad: u64,
 }
 
@@ -275,7 +96,7 @@ impl Peak {
 }
 
 /// Returns whether `excess` bad requests, on top of the `allowed` ones, are too many to be chance.
-fn is_beyond_noise(excess: f64, allowed: f64) -> bool {
+pub(super) fn is_beyond_noise(excess: f64, allowed: f64) -> bool {
     excess > MIN_EXCESS_REQUESTS + NOISE_DEVIATIONS * allowed.sqrt()
 }
 
@@ -388,6 +209,8 @@ pub(crate) fn unite(mut spans_ns: Vec<Range<Nanos>>, end_ns: Nanos) -> Vec<Range
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::incident::IncidentResult;
+    use crate::util::time::MILLISECOND;
 
     /// Finds the outages in ms, with a budget of 1%. Each word of `text` is a step of `step_ms`: the
     /// number of its bad requests, after a `|` if it follows a change. They arrive from 10% to 90% of
