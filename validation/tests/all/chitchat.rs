@@ -115,7 +115,9 @@ fn simulate(recording: &Recording, runs: u32, seconds: u32, faults: &str) -> Vec
          gossip = {{ interval = '300ms', fanout = 3, loss = {loss} }}"
     );
     let run = |replication| {
+        // Without a limit on the p99, no baseline is simulated.
         let run = Simulation::builder(&scenario)
+            .set("slo.p99", "off")
             .replication(replication)
             .run();
         run.expect("a valid scenario").metrics()

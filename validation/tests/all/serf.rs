@@ -42,7 +42,9 @@ impl Cluster<'_> {
 
         let mut metrics = Vec::new();
         for replication in 0..runs {
+            // Without a limit on the p99, no baseline is simulated.
             let run = Simulation::builder(&scenario)
+                .set("slo.p99", "off")
                 .replication(replication)
                 .run();
             metrics.push(run.expect("a valid scenario").metrics());

@@ -4,9 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, RunError, Simulation};
-use sim_core::metrics::incident::BaselineRole;
+use sim_core::metrics::incident::{BaselineRole, run_with_baseline};
 use sim_core::metrics::run_result::{Frame, RunResult};
-use sim_core::metrics::stability::baseline_queues_keep_growing;
 use sim_core::util::time::Nanos;
 
 use super::executor::Executor;
@@ -23,6 +22,19 @@ pub struct FrameSink<'a> {
     pub on_frames: &'a mut (dyn FnMut(Vec<Frame>) -> bool + Send),
 }
 
+/// Why a simulation has no result.
+enum Interruption {
+    /// The executor or the receiver of the frames has stopped it.
+    Stopped,
+    Failed(RunError),
+}
+
+impl From<RunError> for Interruption {
+    fn from(error: RunError) -> Self {
+        Self::Failed(error)
+    }
+}
+
 impl Executor {
     /// Simulates one replication of `scenario` and updates the progress. If the job needs a baseline (the same requests
     /// without the faults), simulates that first. Returns `None` if the run was stopped.
@@ -36,43 +48,40 @@ impl Executor {
         replication: u32,
         threads: usize,
         loader: &Loader,
-        frames: Option<FrameSink<'_>>,
+        mut frames: Option<FrameSink<'_>>,
     ) -> Result<Option<RunResult>, RunError> {
         // A failed allocation would abort the process, with all its other runs.
         check_size(scenario)?;
 
         let single_run = job.without_baseline();
+        let mut simulate = |role| {
+            let is_baseline = matches!(role, BaselineRole::Measure);
+            let mut options = prepare_options(scenario, threads, loader, role)?;
+            if is_baseline {
+                return self.simulate_once(&single_run, scenario, replication, options, None);
+            }
 
-        let role = if job.has_baseline {
-            let options = prepare_options(scenario, threads, loader, BaselineRole::Measure)?;
-            let Some(run) =
-                self.simulate_once(&single_run, scenario, replication, options, None)?
-            else {
-                return Ok(None);
+            options.frame_ns = match &frames {
+                Some(sink) => Some(sink.interval_ns),
+                None => job.server_series_ns,
             };
-            // The report asks for this only if the faults at 0 s may have overloaded the baseline.
-            let has_growing_queues =
-                scenario.baseline_keeps_setup() && baseline_queues_keep_growing(scenario, &run);
-            let mut baseline = run.baseline.expect("the scenario has an incident");
-            baseline.totals.has_growing_queues = has_growing_queues;
-            BaselineRole::CompareWith(baseline.into())
-        } else {
-            BaselineRole::None
+            options.cluster_frames = frames.is_some();
+            self.simulate_once(&single_run, scenario, replication, options, frames.take())
         };
 
-        let frame_ns = match &frames {
-            Some(sink) => Some(sink.interval_ns),
-            None => job.server_series_ns,
+        let result = if job.has_baseline {
+            run_with_baseline(scenario, simulate)
+        } else {
+            simulate(BaselineRole::None)
         };
-        let options = Options {
-            frame_ns,
-            cluster_frames: frames.is_some(),
-            ..prepare_options(scenario, threads, loader, role)?
-        };
-        self.simulate_once(&single_run, scenario, replication, options, frames)
+        match result {
+            Ok(result) => Ok(Some(result)),
+            Err(Interruption::Stopped) => Ok(None),
+            Err(Interruption::Failed(error)) => Err(error),
+        }
     }
 
-    /// Runs one simulation and updates the progress. Returns `None` if the simulation was stopped.
+    /// Runs one simulation and updates the progress.
     fn simulate_once(
         &self,
         job: &Job,
@@ -80,7 +89,7 @@ impl Executor {
         replication: u32,
         options: Options,
         mut frames: Option<FrameSink<'_>>,
-    ) -> Result<Option<RunResult>, RunError> {
+    ) -> Result<RunResult, Interruption> {
         let mut simulation = Simulation::new(scenario, replication, options)?;
 
         let mut reported_ns = 0;
@@ -101,7 +110,7 @@ impl Executor {
                 None => true,
             };
             if !wants_more || self.stop.load(Relaxed) {
-                return Ok(None);
+                return Err(Interruption::Stopped);
             }
 
             let running_jobs = self.progress.running.load(Relaxed);
@@ -110,7 +119,7 @@ impl Executor {
         }
 
         report_progress(1.0);
-        Ok(Some(simulation.finish()))
+        Ok(simulation.finish())
     }
 }
 

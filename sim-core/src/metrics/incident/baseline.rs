@@ -1,16 +1,53 @@
-//! What the baseline of a run measures.
+//! Joins a run to its baseline.
 
 use serde::{Deserialize, Serialize};
 
 use super::result::Requests;
+use crate::config::Scenario;
+use crate::metrics::run_result::RunResult;
+use crate::metrics::stability::baseline_queues_keep_growing;
 use crate::util::histogram::PackedHistogram;
 use crate::util::time::Nanos;
+
+/// Returns the result of one replication of `scenario`. If the scenario
+/// [needs a baseline](Scenario::needs_baseline), that is simulated first.
+///
+/// `simulate` must simulate the same replication of `scenario` to its end, in the role that it is given.
+///
+/// # Errors
+/// Returns the first error of `simulate`.
+///
+/// # Panics
+/// `simulate` ignores its role.
+pub fn run_with_baseline<E>(
+    scenario: &Scenario,
+    mut simulate: impl FnMut(BaselineRole) -> Result<RunResult, E>,
+) -> Result<RunResult, E> {
+    if !scenario.needs_baseline() {
+        return simulate(BaselineRole::None);
+    }
+
+    let baseline = take_baseline(scenario, simulate(BaselineRole::Measure)?);
+    simulate(BaselineRole::CompareWith(baseline.into()))
+}
+
+/// Returns the baseline that `result` has measured. The rest of the result is dropped, so that it takes no
+/// memory during the next simulation.
+fn take_baseline(scenario: &Scenario, result: RunResult) -> Baseline {
+    // The report asks for this only if the faults at 0 s may have overloaded the baseline.
+    let has_growing_queues =
+        scenario.baseline_keeps_setup() && baseline_queues_keep_growing(scenario, &result);
+
+    let mut baseline = result.baseline.expect("the run has measured a baseline");
+    baseline.totals.has_growing_queues = has_growing_queues;
+    baseline
+}
 
 /// The part that a run plays in the comparison of an incident with its [`Baseline`]. See
 /// [`Scenario::needs_baseline`](crate::Scenario::needs_baseline).
 #[derive(Clone, Debug, Default)]
 pub enum BaselineRole {
-    /// The run has no baseline.
+    /// The run has no baseline, so the default limit on the p99 does not apply.
     #[default]
     None,
     /// The run leaves out the faults of the incident, and gives a

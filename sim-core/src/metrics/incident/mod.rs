@@ -32,5 +32,5 @@ mod outages;
 mod plan;
 mod result;
 
-pub use baseline::{Baseline, BaselineRole, BaselineTotals};
+pub use baseline::{Baseline, BaselineRole, BaselineTotals, run_with_baseline};
 pub use result::{IncidentResult, Requests, Timeline};

@@ -19,6 +19,7 @@ pub struct IncidentResult {
     /// Whether a fault repeats until the end of any run.
     pub has_endless_fault: bool,
     /// The limits against which the run was measured. The default limit on the p99, if any, is the last.
+    /// There are none if the limits are unknown, and the run then shows neither outages nor stuck clients.
     pub limits: Vec<SloLimit>,
     /// The time spans in which the arriving requests violate any limit. They are ascending, do not
     /// overlap, and end within the measurement window.
