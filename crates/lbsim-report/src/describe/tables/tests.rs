@@ -119,7 +119,7 @@ fn a_percentile_of_too_few_requests_is_marked_but_keeps_its_verdict() {
         let point = with_latencies(point(slo, &[(MetricId::ErrorRate, 0.0)]), requests);
         assert_eq!(point.has_unreliable_p99(), is_marked);
         let report = analyze(&test_points::results(vec![point]));
-        assert_eq!(report.rows[0].has_unreliable_p99(), is_marked);
+        assert_eq!(report.rows[0].has_unreliable_p99, is_marked);
         assert_eq!(report.rows[0].slo.verdict, Some(SloVerdict::Met));
 
         let Captioned {
