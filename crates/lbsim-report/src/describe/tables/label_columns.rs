@@ -52,7 +52,7 @@ pub(super) fn label_points<'d>(
 }
 
 /// Builds the columns that label the rows of a matrix without the `dropped` dimensions. If no
-/// dimension remains, the only row is labeled `all`.
+/// dimension remains, the only row is labeled `any`.
 pub(super) fn label_matrix_rows(
     report: &Report,
     dropped: &DroppedDimensions<'_>,
