@@ -13,6 +13,10 @@ use crate::util::memory::AvailableMemory;
 /// The maximum number of threads of an executor. More threads would not speed up any run.
 const MAX_THREADS: usize = 1024;
 
+/// The highest progress while a run is unfinished. The estimated work ends with the `duration`, but a large fleet
+/// then needs seconds more for its cooldown and its metrics.
+const MAX_UNFINISHED_FRACTION: f64 = 0.99;
+
 /// Runs jobs in parallel, with limits on threads and memory.
 pub struct Executor {
     /// The number of threads for all runs together. At least 1.
@@ -60,7 +64,12 @@ impl Progress {
 
     /// Returns the fraction of the estimated work that is done.
     pub fn fraction_done(&self) -> f64 {
-        self.done_ns.load(Relaxed) as f64 / self.cost_ns.load(Relaxed).max(1) as f64
+        let fraction = self.done_ns.load(Relaxed) as f64 / self.cost_ns.load(Relaxed).max(1) as f64;
+        if self.finished.load(Relaxed) < self.runs.load(Relaxed) {
+            fraction.min(MAX_UNFINISHED_FRACTION)
+        } else {
+            fraction
+        }
     }
 }
 
@@ -255,6 +264,17 @@ mod tests {
         Executor {
             memory_bytes: 100,
             ..Executor::new(Some(threads))
+        }
+    }
+
+    #[test]
+    fn the_progress_is_complete_only_when_all_runs_have_finished() {
+        let progress = Progress::default();
+        progress.add_scheduled(&jobs(&[(1_000, 0)]));
+        for (done_ns, finished, percent) in [(980, 0, 98), (1_000, 0, 99), (1_000, 1, 100)] {
+            progress.done_ns.store(done_ns, Relaxed);
+            progress.finished.store(finished, Relaxed);
+            assert_eq!((100.0 * progress.fraction_done()).round() as u32, percent);
         }
     }
 
