@@ -6,7 +6,7 @@
 //!
 //! The digests cover every scenario in `data/scenarios` and `sim-core/tests/scenarios` with its
 //! policies, every policy and preset on `hot-keys` and `faulty`, and the non-default distributions,
-//! arrivals and policies of `options`.
+//! arrivals and policies of `options`. A run with an incident has its baseline, as in `lbsim run`.
 
 #[path = "../../src/tests/scope.rs"]
 mod scope;
@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use rayon::prelude::*;
 use sim_core::config::{Arrivals, POLICIES, PRESETS, PolicyConfig, Scenario};
 use sim_core::engine::simulation::{Options, simulate};
+use sim_core::metrics::incident::run_with_baseline;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::util::time::{MILLISECOND, SECOND};
 use sim_core::{MetricId, RunMetrics, RunResult, UserError};
@@ -75,19 +76,19 @@ fn results_are_those_recorded() {
 #[test]
 fn shortcuts_and_threads_change_no_result() {
     cells(is_campaign()).for_each(|(name, scenario)| {
-        let without_shortcuts = Options {
+        let without_shortcuts = || Options {
             force_server_events: true,
             force_stored_requests: true,
             ..Options::default()
         };
-        let four_threads = Options {
+        let four_threads = || Options {
             threads: 4,
             always_parallel: true,
             ..Options::default()
         };
 
         let [expected, without_shortcuts, four_threads] =
-            [Options::default(), without_shortcuts, four_threads]
+            [Options::default, without_shortcuts, four_threads]
                 .map(|options| digest(&run(&scenario, options)));
         let cell = format!("{name} with {}", scenario.policy.name());
         assert_eq!(without_shortcuts, expected, "{cell}, without shortcuts");
@@ -220,17 +221,22 @@ fn shorten(name: &str, scenario: &mut Scenario) {
     }
 }
 
-/// Simulates the first replication of a scenario.
-fn run(scenario: &Scenario, mut options: Options) -> RunResult {
-    if matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
-        options.trace = Some(Box::new(SyntheticTrace { requests: 0 }));
-    }
-    simulate(scenario, 0, options, &|_| {}).expect("a trace without errors")
+/// Simulates the first replication of a scenario, and its baseline if it needs one.
+fn run(scenario: &Scenario, create_options: fn() -> Options) -> RunResult {
+    let result = run_with_baseline(scenario, |role| {
+        let mut options = create_options();
+        options.baseline = role;
+        if matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
+            options.trace = Some(Box::new(SyntheticTrace { requests: 0 }));
+        }
+        simulate(scenario, 0, options, &|_| {})
+    });
+    result.expect("a trace without errors")
 }
 
 /// Simulates a scenario, and returns its line of `digests.tsv`.
 fn summarize(name: &str, scenario: &Scenario) -> String {
-    let result = run(scenario, Options::default());
+    let result = run(scenario, Options::default);
     let metrics = RunMetrics::from_result(scenario, &result);
     let values = METRICS.map(|(_, id)| metrics.value(id).map_or(String::new(), |v| v.to_string()));
     format!(
