@@ -175,15 +175,17 @@ fn the_heading_shows_a_warm_up_that_a_herd_takes_from_a_stated_duration() {
         ("--policy lowest_latency --duration 20s --warmup 6s", false),
         ("--policy lowest_latency", false),
         ("--policy random --duration 20s", false),
+        // Changing traffic keeps its usual warm-up.
+        (
+            "--policy lowest_latency --duration 20s --set workload.arrivals={ramp={from='10%',to='50%'}}",
+            false,
+        ),
     ] {
         let screen = sandbox().stdout(&format!(
             "run {FLEET} --balancers 20 --replications 1 {options}"
         ));
-        assert_eq!(
-            screen.contains("including a warm-up of 6 s"),
-            is_shown,
-            "{screen}"
-        );
+        assert_eq!(screen.contains("including a warm-up"), is_shown, "{screen}");
+        assert_eq!(screen.contains("a warm-up of 6 s"), is_shown, "{screen}");
     }
 }
 
