@@ -341,16 +341,23 @@ impl<'a> ResolvedPoint<'a> {
     /// Returns the faults that have no effect because they only falsify load reports, and the
     /// servers send no load reports.
     fn find_ignored_faults(&self) -> Vec<IgnoredKey> {
-        let has_reports =
-            self.scenario.heartbeat.has_reports() || self.policy.requirements().probes;
-        if has_reports || self.is_proxy() {
+        if self.scenario.heartbeat.has_reports() || self.is_proxy() {
             return Vec::new();
         }
-        let kinds = self.scenario.faults.iter().map(|fault| &fault.kind);
-        let ignored = kinds.filter(|kind| kind.falsifies_reports());
-        let cause = self.prerequisites.missing_heartbeats();
-        let report = |kind: &FaultKind| IgnoredKey::new(kind.name(), cause.setting());
-        ignored.map(report).collect()
+
+        // `lie` also changes the load in probes and responses, but not a server's totals.
+        let needs = self.policy.requirements();
+        let reads_signaled_load = needs.probes || needs.response_signals && !needs.counters;
+
+        let mut ignored = Vec::new();
+        for fault in &self.scenario.faults {
+            let has_effect = reads_signaled_load && matches!(fault.kind, FaultKind::Lie { .. });
+            if fault.kind.falsifies_reports() && !has_effect {
+                let cause = self.prerequisites.missing_heartbeats();
+                ignored.push(IgnoredKey::new(fault.kind.name(), cause.setting()));
+            }
+        }
+        ignored
     }
 
     fn policy_path(&self) -> String {
