@@ -538,9 +538,9 @@ async fn with_response_load_a_reported_queue_counts_for_longer() {
         Carrier::HeadBeforeBody,
         Carrier::Trailers,
     ] {
-        // A fair share is 200. The load fades after 64 latencies, which is once in 13 batches.
-        for (uses_response_load, expected) in [(false, 150..250), (true, 1..40)] {
-            let keys = select_by_load("10000", carrier, uses_response_load).await;
+        // A fair share is 200. Next to idle servers, 2 is the highest load that always ages slowly.
+        for (uses_response_load, expected) in [(false, 150..250), (true, 60..130)] {
+            let keys = select_by_load("2", carrier, uses_response_load).await;
             let count = keys.iter().filter(|key| **key == 0).count();
             assert!(expected.contains(&count), "{carrier:?}: {count}");
         }
@@ -558,6 +558,7 @@ async fn with_response_load_a_malformed_or_huge_load_counts_as_missing() {
         let keys = select_by_load(load, Carrier::HeadWithoutBody, true).await;
         assert!(keys == missing, "{load}");
     }
+    assert!(select_by_load("10000", Carrier::HeadWithoutBody, true).await != missing);
 }
 
 #[tokio::test(start_paused = true)]
