@@ -122,8 +122,8 @@ impl Implementation {
 struct Contender {
     title: String,
     policy: &'static str,
-    /// The settings of the policy that the fleet does not have.
-    overrides: &'static [Override],
+    /// Whether `policy` behaves like this load balancer. If not, only the measurement is shown.
+    has_model: bool,
     implementation: Implementation,
 }
 
@@ -163,7 +163,7 @@ fn list_experiments(programs: &Path, haproxy_version: Option<String>) -> [Experi
     let example = |title: &str, policy, program, options| Contender {
         title: title.to_owned(),
         policy,
-        overrides: &[],
+        has_model: true,
         implementation: Implementation::Example {
             path: programs.join(program),
             options,
@@ -183,7 +183,7 @@ fn list_experiments(programs: &Path, haproxy_version: Option<String>) -> [Experi
         without_reports.contenders.push(Contender {
             title: format!("HAProxy {version} `leastconn`"),
             policy: "haproxy_leastconn",
-            overrides: &[],
+            has_model: true,
             implementation: Implementation::Haproxy(version),
         });
     }
@@ -192,11 +192,12 @@ fn list_experiments(programs: &Path, haproxy_version: Option<String>) -> [Experi
         fleet: include_str!("small-servers.toml"),
         cases: SMALL_SERVER_CASES.to_vec(),
         contenders: vec![
-            library("`lbsim-adaptive`", &[]),
+            // The simulated policy always trusts the load in a response, unlike the library's default.
             Contender {
-                overrides: &[("policy.adaptive.response_load", "true")],
-                ..library("The same, `response_load`", &["--response-load"])
+                has_model: false,
+                ..library("`lbsim-adaptive`", &[])
             },
+            library("The same, `response_load`", &["--response-load"]),
             example(
                 "tower p2c, least request",
                 "least_request",
@@ -212,7 +213,6 @@ fn list_experiments(programs: &Path, haproxy_version: Option<String>) -> [Experi
 fn build_scenario(fleet: &str, overrides: &[Override], contender: &Contender) -> Scenario {
     let mut overrides: Vec<(String, String)> = overrides
         .iter()
-        .chain(contender.overrides)
         .map(|&(key, value)| (key.into(), value.into()))
         .collect();
     if let Implementation::Haproxy(version) = &contender.implementation {
@@ -267,15 +267,18 @@ fn format_simulated_p99(simulated: &RunResult) -> String {
 
 impl Comparison {
     /// Returns the cells of a row: requests, p99, error rate and the client's lateness. The
-    /// simulated values are left out for a `style` that the simulation does not have.
-    fn format_cells(&self, style: ResponseStyle) -> [String; 4] {
+    /// simulated values appear only if the simulation models the case and the contender.
+    fn format_cells(&self, is_modeled: bool) -> [String; 4] {
         let Self {
             measured,
             simulated,
         } = self;
-        let side_by_side = |measured: String, simulated: String| match style {
-            Whole => format!("{measured} ({simulated})"),
-            Streamed | NotFound => measured,
+        let side_by_side = |measured: String, simulated: String| {
+            if is_modeled {
+                format!("{measured} ({simulated})")
+            } else {
+                measured
+            }
         };
 
         let requests = group_digits(measured.counts.arrived);
@@ -331,7 +334,8 @@ fn measure_experiment(experiment: &Experiment) -> Result<bool, Box<dyn Error>> {
         let comparisons = compare(experiment, overrides, style)?;
         for (row, (contender, comparison)) in contenders.iter().zip(comparisons).enumerate() {
             let label = if row == 0 { name } else { "" };
-            print_row(label, &contender.title, &comparison.format_cells(style));
+            let cells = comparison.format_cells(style == Whole && contender.has_model);
+            print_row(label, &contender.title, &cells);
             is_on_schedule &= comparison.measured.is_on_schedule();
         }
     }
@@ -420,6 +424,9 @@ mod tests {
             for (name, overrides, _) in simulated_cases {
                 let (_, rows) = record.split_once(&format!("\n| {name} ")).expect(name);
                 for (contender, row) in experiment.contenders.iter().zip(rows.lines()) {
+                    if !contender.has_model {
+                        continue;
+                    }
                     let scenario = build_scenario(experiment.fleet, overrides, contender);
                     let run =
                         simulate(&scenario, 0, Options::default(), &|_| {}).expect("no trace");
