@@ -16,7 +16,7 @@ pub use generator::{Fleet, generate};
 
 /// The version of the benchmark. Raise it whenever the generated fleets, the seeds, the rival
 /// policies or the scoring change, because only results of the same version are comparable.
-pub const VERSION: u32 = 4;
+pub const VERSION: u32 = 5;
 
 /// The number of fleets that `lbsim sweep fleets` generates by default. Simulating all rival
 /// policies on them takes two to three minutes on two cores.
@@ -27,7 +27,7 @@ const SIZE: u32 = 150;
 pub const TUNING_SEEDS: Range<u32> = 0..SIZE;
 
 /// The seeds of the fleets for published results. No policy may be tuned on these fleets.
-pub const REPORTING_SEEDS: Range<u32> = 100_000..100_000 + SIZE;
+pub const REPORTING_SEEDS: Range<u32> = 4_100_000..4_100_000 + SIZE;
 
 /// The built-in policies that compete with the user's policies in every fleet. They run with their
 /// default settings.
