@@ -29,15 +29,16 @@ impl Extension for Autoscaler {
         Some(self.spares)
     }
 
-    fn build(&self, simulation: &mut Simulation, scenario: &Scenario) -> Result {
+    fn build(&self, simulation: &mut Simulation) -> Result {
+        let concurrency = simulation.context().capacities[ServerId(0)];
         simulation.world_mut().insert_resource(State {
-            target: self.target * f64::from(scenario.servers[0].concurrency),
+            target: self.target * f64::from(concurrency),
             boot_ns: self.boot_ns,
             active: 0.0,
             ready_ns: 2 * SECOND,
             started: 0,
         });
-        let interval_ns = scenario.engine.quantum_ns.max(100 * MILLISECOND);
+        let interval_ns = simulation.quantum_ns().max(100 * MILLISECOND);
         simulation.add_systems_every(interval_ns, Phase::Health, autoscale);
         Ok(())
     }

@@ -23,9 +23,12 @@ impl Extension for LoadGap {
         read: |world| Some(world.resource::<LargestGap>().0),
     }];
 
-    fn build(&self, simulation: &mut Simulation, scenario: &Scenario) -> Result {
+    fn build(&self, simulation: &mut Simulation) -> Result {
+        let Some(interval_ns) = simulation.context().heartbeat_interval_ns else {
+            return Err("it needs heartbeats; remove heartbeat = \"off\"".into());
+        };
         simulation.world_mut().init_resource::<LargestGap>();
-        simulation.add_systems_every(scenario.heartbeat.interval_ns, Phase::Sampling, measure);
+        simulation.add_systems_every(interval_ns, Phase::Sampling, measure);
         Ok(())
     }
 }

@@ -5,6 +5,8 @@ use lbsim_report::format::metrics;
 use lbsim_runner::store::tables::{SIZE_KEYS, column_names};
 use lbsim_runner::study::Study;
 use lbsim_runner::sweep::{self, league};
+use sim_core::UserError;
+use sim_core::config::Scenario;
 use sim_core::engine::prelude::CustomExtension;
 use sim_core::metrics::METRICS;
 use sim_core::metrics::columns::tables::{
@@ -12,7 +14,6 @@ use sim_core::metrics::columns::tables::{
     POINT_SUFFIXES, RUN_KEYS,
 };
 use sim_core::settings::prelude::keys_of;
-use sim_core::{Scenario, UserError};
 
 /// Fails if the name of an extension or of one of its metrics is invalid or already taken.
 ///

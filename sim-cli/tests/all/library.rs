@@ -5,10 +5,10 @@ use std::path::Path;
 
 use lbsim_runner::plan::Job;
 use lbsim_runner::study::Study;
-use sim_core::config::Arrivals;
-use sim_core::metrics::run_metrics::{KIND_METRICS, MetricIndex};
-use sim_core::metrics::{METRICS, Metric};
-use sim_core::{FinishedRun, MetricId, Simulation};
+use sim_core::config::{Arrivals, Scenario};
+use sim_core::metrics::METRICS;
+use sim_core::metrics::run_metrics::KIND_METRICS;
+use sim_core::{MetricId, Metrics, Simulation};
 
 use crate::support::sandbox::{Row, Sandbox, number, run, toml_files};
 use crate::support::scope::is_campaign;
@@ -20,19 +20,21 @@ fn read_beside(file: &Path, name: &str) -> Result<String, String> {
     fs::read_to_string(file.with_file_name(name)).map_err(|error| error.to_string())
 }
 
-/// Returns a line for each metric in which the library's `run` differs from its `row` of `runs.csv`.
-fn find_differences(run: &FinishedRun, row: &Row) -> Vec<String> {
-    let mut compared: Vec<&Metric> = METRICS.iter().collect();
-    for kind in run.scenario.kind_names() {
-        let in_kind = |metric: &Metric| metric.id.in_scope(kind).metric();
-        compared.extend(METRICS[..KIND_METRICS].iter().map(in_kind));
+/// Returns a line for each metric in which the library's `metrics` differ from their `row` of `runs.csv`.
+fn find_differences(scenario: &Scenario, metrics: &Metrics, row: &Row) -> Vec<String> {
+    let mut compared = Vec::new();
+    for metric in METRICS {
+        compared.push((metric, metrics.value(metric.id)));
+    }
+    for kind in scenario.kind_names() {
+        for metric in &METRICS[..KIND_METRICS] {
+            let value = metrics.value_of_kind(kind, metric.id);
+            compared.push((metric.id.in_scope(kind).metric(), value));
+        }
     }
 
-    let metrics = run.metrics();
     let mut differences = Vec::new();
-    for metric in compared {
-        let index = MetricIndex::resolve(&run.scenario, metric.into()).expect(metric.name);
-        let value = metrics.value_at(index);
+    for (metric, value) in compared {
         let is_equal = match row.get(metric.name).map(String::as_str) {
             // `runs.csv` leaves out the columns of unused features.
             None => value.is_none_or(|value| value == 0.0),
@@ -73,10 +75,10 @@ fn the_library_gives_all_metrics_of_the_command_line() {
 
         for (policy, row) in study.policy_names().zip(&rows) {
             let builder = Simulation::builder(&text).files(read).policy(policy);
-            let finished = builder.run().expect("a valid scenario");
-            let downtime_s = finished.metrics().value(MetricId::DowntimeS);
+            let metrics = builder.run().expect("a valid scenario").metrics();
+            let downtime_s = metrics.value(MetricId::DowntimeS);
             downtime_count += u32::from(downtime_s > Some(0.0));
-            for difference in find_differences(&finished, row) {
+            for difference in find_differences(study.first(), &metrics, row) {
                 failures.push(format!("{} with {policy}: {difference}", study.name));
             }
         }

@@ -11,9 +11,12 @@ use lbsim_runner::study::audit::{SettingsAudit, SideEffect};
 use lbsim_runner::study::{Document, KEYS, Study, declared_path};
 use rayon::prelude::*;
 use serde::Deserialize;
+use sim_core::MetricId;
+use sim_core::config::Scenario;
 use sim_core::config::{BALANCER_KEYS, is_ignored_by_proxies, is_in_tables};
+use sim_core::engine::simulation::{Options, simulate};
+use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::settings::path_covers;
-use sim_core::{MetricId, Options, RunMetrics, Scenario, simulate};
 
 use crate::support::repository::ROOT;
 use crate::support::scope::is_campaign;

@@ -82,7 +82,6 @@ pub(super) fn extension_keys(
 
 impl Scenario {
     /// Returns whether the scenario turns on the extension called `name`.
-    #[doc(hidden)]
     pub fn has_extension(&self, name: &str) -> bool {
         self.extensions.iter().any(|table| table.name == name)
     }

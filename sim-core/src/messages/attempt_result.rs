@@ -5,6 +5,7 @@ use crate::util::time::Nanos;
 
 /// The end of one attempt, as it is reported to the policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct AttemptResult {
     /// When the attempt ended at the node.
     pub at_ns: Nanos,

@@ -5,6 +5,7 @@ use crate::util::time_grid::TimeGrid;
 
 /// How an attempt ended. Simultaneous responses are processed in the order of the variants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Status {
     /// The server responded successfully.
     #[default]
@@ -19,7 +20,7 @@ pub enum Status {
     Failed,
     /// The server responded with a gateway error: HTTP status 502, 503 or 504.
     GatewayError,
-    /// The attempt timed out at the node. No [`Response`] has this status.
+    /// The attempt timed out at the node. No response has this status.
     TimedOut,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The engine counts into the types of [`run_result`], [`events`], [`control_traffic`] and
 //! [`node_frame`]. [`columns`] declares every built-in metric, and [`run_metrics`] holds the values
-//! of the metrics for one run. The hidden modules analyze the time series of a run, or estimate its
+//! of the metrics for one run. The other modules analyze the time series of a run, or estimate its
 //! memory use and its lowest possible latency before it starts.
 
 pub mod columns;
@@ -10,19 +10,16 @@ pub mod control_traffic;
 pub(crate) mod custom;
 pub mod event_counts;
 pub mod events;
+pub(crate) mod finished_run;
 pub mod incident;
 mod lower_bound;
-#[doc(hidden)]
 pub mod memory;
 pub mod node_frame;
-#[doc(hidden)]
 pub mod run_length;
 pub mod run_metrics;
 pub mod run_result;
-#[doc(hidden)]
 pub mod stability;
 mod unused_targets;
 
 pub use columns::{METRICS, Metric, MetricId, MetricRef, declared_metrics, metric};
-#[doc(hidden)]
 pub use lower_bound::LowerBound;

@@ -2,7 +2,6 @@
 //! models of caches and CPUs, and the definitions of a failure and of the limits of an SLO.
 
 pub mod arrivals;
-#[doc(hidden)]
 pub mod cpu;
 pub mod distribution;
 pub(crate) mod distribution_settings;

@@ -5,11 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::util::time::Nanos;
 
 /// The error rate above which the service is down, unless the SLO states another.
-#[doc(hidden)]
 pub const DEFAULT_MAX_ERROR_RATE: f64 = 0.01;
 /// The p99 above which the service is down unless the SLO limits a percentile, as a multiple of the p99 of
 /// the baseline. Without such a limit, a total pause would have no downtime unless requests time out.
-#[doc(hidden)]
 pub const DEFAULT_MAX_P99_FACTOR: u64 = 2;
 /// The whole of which a budget is a part.
 pub(crate) const BILLION: f64 = 1e9;
@@ -37,7 +35,6 @@ pub enum SloLimit {
     },
 }
 
-#[doc(hidden)]
 impl SloLimit {
     /// Creates the limit that allows this fraction of errors.
     pub fn error_rate(max: f64) -> Self {

@@ -192,7 +192,6 @@ impl ValueType<TraceField> for FieldOrOff {
 }
 
 /// The path of a scenario's [`TraceConfig`].
-#[doc(hidden)]
 pub const TRACE_KEY: &str = "workload.arrivals.trace";
 /// The fix for a setting that does not work with the service times of a trace.
 pub(crate) const IGNORE_SERVICE_TIMES: &str =
@@ -206,7 +205,6 @@ const UNIT: Words<Nanos> = Words(&[
     ("min", 60 * SECOND),
 ]);
 
-#[doc(hidden)]
 impl TraceConfig {
     fn check(&self, checker: &mut Checker) {
         let message = ErrorMessage::new("is a URL, but lbsim reads only local files")

@@ -16,6 +16,7 @@ const UNREADABLE_TRACE: &str = "cannot read the trace";
 
 /// The reason why a run could not start or finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum RunError {
     /// The trace is unreadable or invalid. The value describes the problem.
     #[error("{UNREADABLE_TRACE}: {0}")]

@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 /// An error for the user. Its position and its advice stay data until it is printed.
 ///
-/// Errors in the keys of a scenario have a type of their own, `ConfigError`, which can point at a
-/// single value.
-///
 /// ```
-/// use sim_core::UserError;
+/// use sim_core::{Simulation, SimulationError};
 ///
-/// let error = UserError::at("a.log", 7, "the time is missing").with_help("remove the line");
-/// assert_eq!((error.file(), error.line()), (Some("a.log"), Some(7)));
-/// assert_eq!(error.message(), "a.log:7: the time is missing");
-/// assert_eq!(error.fix().as_deref(), Some("remove the line"));
+/// let run = Simulation::builder("seed = 1\nduraton = '2s'").run();
+/// let Err(SimulationError::InvalidScenario(errors)) = run else { panic!() };
+/// let typo = errors.iter().find(|error| error.line() == Some(2)).unwrap();
+/// assert_eq!(typo.message(), "scenario:2: duraton: unknown key");
+/// assert_eq!(typo.fix().as_deref(), Some("did you mean `duration`?"));
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserError {
@@ -34,67 +32,6 @@ pub(crate) enum Remark {
 }
 
 impl UserError {
-    /// Creates an error that refers to no file.
-    pub fn new(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            file: None,
-            line: None,
-            remarks: Vec::new(),
-        }
-    }
-
-    /// Creates an error in a line of a file, which displays as `file:line: message`.
-    pub fn at(file: &str, line: usize, message: impl fmt::Display) -> Self {
-        let error = Self::new(format!("{file}:{line}: {message}"));
-        error.with_file(file).with_line(line)
-    }
-
-    /// Puts `file: ` in front of the message, and records the file as [`Self::with_file`] does.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn in_file(self, file: impl fmt::Display) -> Self {
-        self.context(&file).with_file(file)
-    }
-
-    /// Puts `context: ` in front of the message.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn context(mut self, context: impl fmt::Display) -> Self {
-        self.message = format!("{context}: {}", self.message);
-        self
-    }
-
-    /// Records the file that the message names. A file that is already recorded stays, because it
-    /// is closer to the cause.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn with_file(mut self, file: impl fmt::Display) -> Self {
-        self.file.get_or_insert_with(|| file.to_string());
-        self
-    }
-
-    /// Records the line that the message names, counted from 1.
-    #[must_use]
-    pub(crate) const fn with_line(mut self, line: usize) -> Self {
-        self.line = Some(line);
-        self
-    }
-
-    /// Adds a fact that explains the error.
-    #[must_use]
-    pub fn with_note(mut self, note: impl Into<String>) -> Self {
-        self.remarks.push(Remark::Note(note.into()));
-        self
-    }
-
-    /// Adds a way to fix the error.
-    #[must_use]
-    pub fn with_help(mut self, help: impl Into<String>) -> Self {
-        self.remarks.push(Remark::Help(help.into()));
-        self
-    }
-
     /// Returns what is wrong, without the remarks.
     pub fn message(&self) -> &str {
         &self.message
@@ -133,6 +70,68 @@ impl UserError {
     }
 }
 
+// Only the crates of lbsim create errors.
+#[doc(hidden)]
+impl UserError {
+    /// Creates an error that refers to no file.
+    pub fn new(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            file: None,
+            line: None,
+            remarks: Vec::new(),
+        }
+    }
+
+    /// Creates an error in a line of a file, which displays as `file:line: message`.
+    pub fn at(file: &str, line: usize, message: impl fmt::Display) -> Self {
+        let error = Self::new(format!("{file}:{line}: {message}"));
+        error.with_file(file).with_line(line)
+    }
+
+    /// Puts `file: ` in front of the message, and records the file as [`Self::with_file`] does.
+    #[must_use]
+    pub fn in_file(self, file: impl fmt::Display) -> Self {
+        self.context(&file).with_file(file)
+    }
+
+    /// Puts `context: ` in front of the message.
+    #[must_use]
+    pub fn context(mut self, context: impl fmt::Display) -> Self {
+        self.message = format!("{context}: {}", self.message);
+        self
+    }
+
+    /// Records the file that the message names. A file that is already recorded stays, because it
+    /// is closer to the cause.
+    #[must_use]
+    pub fn with_file(mut self, file: impl fmt::Display) -> Self {
+        self.file.get_or_insert_with(|| file.to_string());
+        self
+    }
+
+    /// Records the line that the message names, counted from 1.
+    #[must_use]
+    pub(crate) const fn with_line(mut self, line: usize) -> Self {
+        self.line = Some(line);
+        self
+    }
+
+    /// Adds a fact that explains the error.
+    #[must_use]
+    pub fn with_note(mut self, note: impl Into<String>) -> Self {
+        self.remarks.push(Remark::Note(note.into()));
+        self
+    }
+
+    /// Adds a way to fix the error.
+    #[must_use]
+    pub fn with_help(mut self, help: impl Into<String>) -> Self {
+        self.remarks.push(Remark::Help(help.into()));
+        self
+    }
+}
+
 impl From<String> for UserError {
     fn from(message: String) -> Self {
         Self::new(message)
@@ -166,7 +165,6 @@ impl std::error::Error for UserError {}
 
 /// A line of an input file. It displays as `haproxy.cfg:7`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct Location {
     /// The name of the file, as the user gave it.
     pub file: Arc<str>,

@@ -21,13 +21,11 @@ pub(crate) fn round_to_u64(number: f64) -> Option<u64> {
 }
 
 /// Converts nanoseconds to seconds.
-#[doc(hidden)]
 pub fn seconds(ns: Nanos) -> f64 {
     ns as f64 / SECOND as f64
 }
 
 /// Formats a duration for a reader, in the largest unit that keeps the number at least 1: `100 ms`, `1.5 s`.
-#[doc(hidden)]
 pub fn describe_duration(ns: Nanos) -> String {
     let (unit_ns, unit) = match ns {
         0 | SECOND.. => (SECOND, "s"),

@@ -18,9 +18,11 @@ use rayon::prelude::*;
 use sim_core::config::{Arrivals, POLICIES, PRESETS, PolicyConfig, Scenario};
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::incident::run_with_baseline;
+use sim_core::metrics::run_metrics::RunMetrics;
+use sim_core::metrics::run_result::RunResult;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::util::time::{MILLISECOND, SECOND};
-use sim_core::{MetricId, RunMetrics, RunResult, UserError};
+use sim_core::{MetricId, UserError};
 
 use self::scope::{is_campaign, is_sampled, is_update};
 

@@ -229,7 +229,7 @@ fn measure_targets(case: &Case, mut scenario: Scenario, replication: u32) -> Vec
     while simulation.advance().expect("no trace to read") {}
     let run = RunView {
         scenario: &scenario,
-        result: &simulation.finish(),
+        result: &simulation.into_result(),
     };
     invariants::check(&case.name, &run);
 

@@ -10,7 +10,7 @@ use lbsim_validation::accuracy_page::{RECORD, assert_quoted, check_table, simula
 use lbsim_validation::cell_files::read_rows;
 use rayon::prelude::*;
 use serde::Deserialize;
-use sim_core::{MetricId, RunMetrics, Simulation};
+use sim_core::{MetricId, Metrics, Simulation};
 
 /// The time until every load balancer has heard of every server, in seconds.
 const WARMUP_S: u32 = 5;
@@ -102,7 +102,7 @@ struct Comparison {
 }
 
 /// Simulates the cluster of `recording` `runs` times, for `seconds` after the warm-up.
-fn simulate(recording: &Recording, runs: u32, seconds: u32, faults: &str) -> Vec<RunMetrics> {
+fn simulate(recording: &Recording, runs: u32, seconds: u32, faults: &str) -> Vec<Metrics> {
     let Recording { members, loss, .. } = recording;
     let duration_s = WARMUP_S + seconds;
     // chitchat's in-memory transport has no delay, and lbsim needs one. A sample follows two updates.
@@ -130,7 +130,7 @@ fn mean(values: impl ExactSizeIterator<Item = f64>) -> f64 {
     values.sum::<f64>() / count
 }
 
-fn simulated_mean(runs: &[RunMetrics], metric: MetricId) -> f64 {
+fn simulated_mean(runs: &[Metrics], metric: MetricId) -> f64 {
     mean(runs.iter().map(|run| run.value(metric).expect("a value")))
 }
 
@@ -154,7 +154,7 @@ fn compare(recordings: &[Recording]) -> Comparison {
     let missed = simulated_mean(&stops, MetricId::MissedFailuresTotal);
     assert!(missed <= 0.0, "the runs end before all stops are detected");
 
-    let means = |column: fn(&Recording) -> f64, simulated: &[RunMetrics], metric| Means {
+    let means = |column: fn(&Recording) -> f64, simulated: &[Metrics], metric| Means {
         real: mean(recordings.iter().map(column)),
         simulated: simulated_mean(simulated, metric),
     };

@@ -7,7 +7,7 @@ use lbsim_report::format::number::count;
 use lbsim_validation::accuracy_page::{check_table, simulates_all_runs};
 use lbsim_validation::cell_files::read_rows;
 use serde::Deserialize;
-use sim_core::{MetricId, RunMetrics, Simulation};
+use sim_core::{MetricId, Metrics, Simulation};
 
 /// The numbers of members of the recorded clusters.
 const SIZES: [u32; 4] = [8, 16, 32, 64];
@@ -30,7 +30,7 @@ struct Cluster<'a> {
 
 impl Cluster<'_> {
     /// Simulates `runs` runs of `duration_s`. `settings` are further keys of the scenario.
-    fn simulate(&self, settings: &str, runs: u32, duration_s: u32) -> Vec<RunMetrics> {
+    fn simulate(&self, settings: &str, runs: u32, duration_s: u32) -> Vec<Metrics> {
         let members = self.members;
         let scenario = format!(
             "duration = '{duration_s}s'\nwarmup = '10s'\npolicy = 'round_robin'\nheartbeat = 'off'
@@ -135,7 +135,7 @@ fn fault(keys: &str) -> String {
     format!("faults = [{{ at = '10s', {keys}.balancers = '3..4' }}]")
 }
 
-fn values(runs: &[RunMetrics], metric: MetricId) -> impl Iterator<Item = f64> {
+fn values(runs: &[Metrics], metric: MetricId) -> impl Iterator<Item = f64> {
     runs.iter()
         .map(move |run| run.value(metric).expect("a known metric"))
 }

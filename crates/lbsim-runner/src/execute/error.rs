@@ -23,7 +23,7 @@ impl From<RunError> for ExecuteError {
         match error {
             RunError::Trace(_) => Self::Refused(error.into()),
             RunError::System(_) => Self::Extension(error.into()),
-            RunError::NoTrace | RunError::Memory(_) => Self::RunFailed(error.to_string()),
+            _ => Self::RunFailed(error.to_string()),
         }
     }
 }

@@ -213,7 +213,7 @@ mod tests {
         let text = "duration = '5s'\nheartbeat = 'off'\npolicy = 'random'\nbalancers.count = 2\n\
             workload.arrivals.constant.rate = '10000/s'\n\
             servers = [{ count = 20, concurrency = 1, service_time.constant.mean = '1ms' }]";
-        let (mut run, _) = Simulation::builder(text).build().expect("valid");
+        let mut run = Simulation::builder(text).build().expect("valid");
         let mut before = 0;
         let mut is_running = true;
         while is_running {
@@ -225,7 +225,7 @@ mod tests {
             );
             before = requests;
         }
-        assert_eq!(before, run.finish().total.arrived);
+        assert_eq!(before, run.into_result().total.arrived);
     }
 
     /// The cases are an overload, request keys that all map to one server, and a light load.

@@ -119,7 +119,7 @@ impl Executor {
         }
 
         report_progress(1.0);
-        Ok(simulation.finish())
+        Ok(simulation.into_result())
     }
 }
 

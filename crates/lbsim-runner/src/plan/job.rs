@@ -2,7 +2,7 @@
 
 use sim_core::config::{PolicyConfig, Scenario};
 use sim_core::metrics::memory;
-use sim_core::policy::SelectionCost;
+use sim_core::policy::prelude::SelectionCost;
 use sim_core::util::time::{Nanos, seconds};
 
 use super::periodic_work::PeriodicWork;

@@ -348,7 +348,7 @@ impl<'p> Censor<'p> {
     /// An overload causes few errors at first, because servers reject requests only once their
     /// queues are full. A run has ended in that early phase if its queues were still growing, or if
     /// the whole confidence interval of its error rate after any incident is below the [rate that the overload must
-    /// eventually cause](sim_core::Scenario::unavoidable_error_rate).
+    /// eventually cause](sim_core::config::Scenario::unavoidable_error_rate).
     ///
     /// Returns false if the run replays a trace to its end, because such a run cannot be longer.
     pub fn has_growing_errors(&self) -> bool {

@@ -152,14 +152,14 @@ fn identifiers(code: &str) -> impl Iterator<Item = &str> {
 fn an_example_uses_every_documented_item() {
     let read = |path: &str| std::fs::read_to_string(format!("{ROOT}/{path}")).expect(path);
     let reference = read("docs/reference/policy-api.md");
-    let module = read("sim-core/src/policy/mod.rs");
+    let module = read("sim-core/src/policy/prelude.rs");
     let documentation = [
         section(&reference, "## Parameters", "## Test harness"),
-        section(&module, "/// Everything that is needed", "pub mod prelude"),
+        section(&module, "//! * Declare", "//! # Value types"),
     ];
     // These are commands, paths, placeholders and the names of arguments.
     let prose = "policy NAME list policies impl Iterator Item node depends_on problem \
-                 rust prelude sim cli examples policy_api rs ms";
+                 rust sim cli examples policy_api rs ms";
     let code = API_EXAMPLE.lines().map(str::trim_start);
     let code = code.filter(|line| !line.starts_with("//"));
     let used: Vec<&str> = code.chain([prose]).flat_map(identifiers).collect();

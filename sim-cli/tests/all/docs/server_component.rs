@@ -39,7 +39,7 @@ fn the_guide_marks_a_slow_server_until_its_queue_is_empty() {
         servers = [{ count = 4, concurrency = 1, service_time.constant.mean = "10ms" }]
         faults = [{ at = "1s", for = "1s", slow = { servers = "2..3", factor = 10 } }]
     "#;
-    let (mut simulation, _) = Simulation::builder(scenario).build().expect("valid");
+    let mut simulation = Simulation::builder(scenario).build().expect("valid");
     simulation.add_systems_every(100 * MILLISECOND, Phase::Health, mark_backlogged);
     for (at_ms, expected) in [(950, &[][..]), (2_650, &[(2, 1_100)]), (3_050, &[])] {
         simulation.advance_to(at_ms * MILLISECOND).expect("valid");

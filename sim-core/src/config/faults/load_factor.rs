@@ -3,7 +3,6 @@
 use super::{Fault, FaultKind, Slowdown};
 use crate::config::Scenario;
 
-#[doc(hidden)]
 impl Scenario {
     /// Estimates the factor by which the permanent faults multiply the load, which is the request rate as
     /// a fraction of the capacity. For example, the crash of one of five servers gives 1.25.

@@ -83,7 +83,6 @@ impl FaultKind {
     }
 }
 
-#[doc(hidden)]
 impl Fault {
     /// Returns after how many nanoseconds the fault is undone. Returns `None` if it never is.
     pub const fn length_ns(&self) -> Option<Nanos> {
@@ -161,7 +160,6 @@ impl Slowdown {
     }
 }
 
-#[doc(hidden)]
 impl Scenario {
     /// Returns the sum of the delays that `network` faults add to heartbeats and to the messages between load
     /// balancers. A late health check does not count, because its timeout ends the wait.

@@ -58,7 +58,6 @@ impl FaultKind {
     }
 }
 
-#[doc(hidden)]
 impl Fault {
     /// Returns the IDs of the servers or load balancers that the fault affects or adds. `index` is
     /// the fault's position in the scenario.

@@ -12,7 +12,6 @@ const CPU_TIME_TOLERANCE: f64 = 1.001;
 
 /// The resource of a server that fills up first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Bottleneck {
     /// The `concurrency` limit.
     Workers,
@@ -25,7 +24,6 @@ pub enum Bottleneck {
 /// If the two rates are close, the server saturates somewhat below both, because a request keeps
 /// its worker while it waits for a core.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct ServerCapacity {
     /// The rate that the workers allow.
     pub(crate) workers_per_s: f64,
@@ -64,7 +62,6 @@ impl ServerGroup {
     }
 
     /// Returns the mean service time at speed 1 over all request `kinds`.
-    #[doc(hidden)]
     pub fn mean_work_ns(&self, kinds: &[RequestKind]) -> f64 {
         requests::mean_ns(kinds, self.service_time.mean_ns())
     }
@@ -109,7 +106,6 @@ impl ServerGroup {
     }
 }
 
-#[doc(hidden)]
 impl Scenario {
     /// Estimates the capacity of one server in `group`.
     pub fn server_capacity(&self, group: &ServerGroup) -> ServerCapacity {

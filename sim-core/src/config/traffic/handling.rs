@@ -126,8 +126,8 @@ settings! {
         /// `others`: all but the last, so the retry goes to the same server. `redispatch`: like `last`,
         /// but a request that a hash or a sticky session binds to a server stays there until its last retry
         /// or until the server is marked as down. With any policy, both wait 1 s before they return to a
-        /// server that has refused the connection, as HAProxy does. A shorter `timeouts.connect` or a `backoff`
-        /// replaces that wait. With `keepalive`, a request no longer waits once a server has accepted one of its attempts.
+        /// server that has refused the connection, as HAProxy does. So does any `redispatch` while at most one server is up.
+        /// A shorter `timeouts.connect` or a `backoff` replaces that wait. With `keepalive`, a request no longer waits once a server has accepted one of its attempts.
         "avoid" => avoid: Avoid = Avoid::Last,
             Assumed(&[(Counter::Retry, To("tried"))], OneOf);
         /// Delay before each retry. With `off`, retries are immediate, except for the wait in `avoid`.
@@ -321,7 +321,6 @@ impl HedgeAfter {
 impl TimeoutsConfig {
     /// Returns the wait before a retry to a server that has just refused the connection, unless `retries.backoff`
     /// replaces that wait. No wait follows a connect timeout.
-    #[doc(hidden)]
     pub fn reconnect_delay_ns(&self) -> Nanos {
         RECONNECT_DELAY_NS.min(self.connect_ns.unwrap_or(Nanos::MAX))
     }
@@ -335,14 +334,12 @@ impl Retries {
     }
 
     /// Returns whether a retry may start `elapsed_ns` after the request's first attempt.
-    #[doc(hidden)]
     pub fn is_before_deadline(&self, elapsed_ns: Nanos) -> bool {
         self.deadline_ns
             .is_none_or(|deadline_ns| elapsed_ns < deadline_ns)
     }
 }
 
-#[doc(hidden)]
 impl RequestHandling {
     /// Fills in the defaults that follow a key of another table, wherever the file `root` states no value.
     pub(crate) fn fill_derived_defaults(&mut self, root: &TomlNode) {
@@ -400,7 +397,6 @@ impl RequestHandling {
     }
 
     /// Returns whether attempts reuse connections: idle ones, or the long-lived connections of the clients.
-    #[doc(hidden)]
     pub const fn reuses_connections(&self) -> bool {
         self.keepalive || self.clients.connections.is_some()
     }

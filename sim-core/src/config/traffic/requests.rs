@@ -108,7 +108,6 @@ impl Scenario {
     }
 
     /// Returns the closed-loop clients of each request kind, followed by those of the workload.
-    #[doc(hidden)]
     pub fn closed_loops(&self) -> impl Iterator<Item = Option<&ClosedLoop>> {
         let kind_clients = self.requests.iter().map(|kind| kind.closed_loop.as_ref());
         kind_clients.chain([self.workload.closed_loop.as_ref()])

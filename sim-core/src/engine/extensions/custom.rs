@@ -29,12 +29,12 @@ pub trait Extension: Settings + Clone + Debug + Send + Sync + 'static {
         None
     }
 
-    /// Adds resources and systems to a run of `scenario` at time 0. Keep all state in the world,
-    /// because runs execute in parallel and in any order.
+    /// Adds resources and systems to a run at time 0. Keep all state in the world, because runs
+    /// execute in parallel and in any order. [`Simulation::context`] describes the fleet.
     ///
     /// # Errors
     /// The extension cannot work with this scenario. The error ends the command.
-    fn build(&self, simulation: &mut Simulation, scenario: &Scenario) -> Result;
+    fn build(&self, simulation: &mut Simulation) -> Result;
 }
 
 impl<E: Extension> AnySettings for E {
@@ -56,7 +56,7 @@ pub struct CustomExtension {
     /// See [`Extension::METRICS`].
     #[doc(hidden)]
     pub metrics: &'static [CustomMetric],
-    build: fn(&dyn Any, &mut Simulation, &Scenario) -> Result,
+    build: fn(&dyn Any, &mut Simulation) -> Result,
 }
 
 impl CustomExtension {
@@ -70,19 +70,22 @@ impl CustomExtension {
                 settings: Box::new(E::default()),
             },
             metrics: E::METRICS,
-            build: |settings, simulation, scenario| {
+            build: |settings, simulation| {
                 let settings: &E = settings.downcast_ref().expect("names are unique");
-                settings.build(simulation, scenario)
+                settings.build(simulation)
             },
         }
     }
+}
 
+// For the command line.
+#[doc(hidden)]
+impl CustomExtension {
     /// Adds `extensions`, whose names must not be taken, to the keys and metrics of this process. Call it
     /// before the first scenario is read, because the lists of keys are computed once.
     ///
     /// # Panics
     /// Extensions have already been registered.
-    #[doc(hidden)]
     pub fn register(extensions: Vec<Self>) {
         let tables = extensions.iter().map(|extension| extension.table.clone());
         let metrics = extensions
@@ -95,7 +98,6 @@ impl CustomExtension {
     }
 
     /// Returns the extensions of this process.
-    #[doc(hidden)]
     pub fn registered() -> &'static [Self] {
         REGISTERED.get().map_or(&[], Vec::as_slice)
     }
@@ -111,7 +113,7 @@ pub(in crate::engine) fn build_extensions(
         let mut registered = CustomExtension::registered().iter();
         let extension = registered.find(|extension| extension.table.name == *name);
         let extension = extension.expect("a scenario reads only registered tables");
-        (extension.build)(&**settings, simulation, scenario)
+        (extension.build)(&**settings, simulation)
             .map_err(|error| super::to_run_error(&format!("`{name}` cannot start"), &error))?;
         metrics.extend(extension.metrics);
     }

@@ -8,6 +8,7 @@ use bevy_ecs::schedule::{LogLevel, ScheduleBuildSettings, ScheduleLabel};
 ///
 /// [`Simulation::add_systems`](crate::Simulation::add_systems) adds systems after a phase.
 #[derive(SystemSet, Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Phase {
     /// Servers crash, recover, slow down, join and leave.
     ServerFaults,

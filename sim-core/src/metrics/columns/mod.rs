@@ -12,7 +12,6 @@ pub(crate) mod fixture;
 mod load;
 mod percentile;
 mod runs;
-#[doc(hidden)]
 pub mod tables;
 #[cfg(test)]
 mod tests;
@@ -32,9 +31,7 @@ use crate::metrics::run_result::{RunResult, SeriesBin, ServerResult};
 use crate::util::statistics::Direction;
 use crate::util::time::{MILLISECOND, Nanos};
 
-#[doc(hidden)]
 pub use details::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS};
-#[doc(hidden)]
 pub use events::{EVENT_COLUMNS, PERIOD_COLUMNS};
 pub use feature::Feature;
 pub(crate) use percentile::Distribution;
@@ -62,7 +59,6 @@ fn control_bytes(scenario: &Scenario, traffic: &ControlTraffic) -> u64 {
 
 /// A CSV column that identifies or describes a row, rather than holding a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct KeyColumn {
     /// The column's header.
     pub name: &'static str,
@@ -94,7 +90,6 @@ pub struct Metric {
     /// Identifies what is measured.
     pub id: MetricId,
     /// The request kind that is measured, or `None` for all requests.
-    #[doc(hidden)]
     pub scope: Option<&'static str>,
     /// The name that users type and see, including the scope: `export.success_rate`.
     pub name: &'static str,
@@ -105,7 +100,6 @@ pub struct Metric {
     /// Whether higher or lower values are better, or `None` if the metric cannot rank policies.
     pub better: Option<Direction>,
     /// The feature that is measured, or `None` if the metric applies to every scenario.
-    #[doc(hidden)]
     pub feature: Option<Feature>,
     /// Whether the value of a single run is always a whole number.
     pub is_integer: bool,
@@ -127,7 +121,6 @@ impl serde::Serialize for Metric {
     }
 }
 
-#[doc(hidden)]
 impl Metric {
     /// Returns whether the values are times.
     pub fn is_time(&self) -> bool {
@@ -168,7 +161,6 @@ impl Metric {
 }
 
 /// Returns the metrics of this program: [`METRICS`], followed by those of its extensions.
-#[doc(hidden)]
 pub fn declared_metrics() -> impl Iterator<Item = &'static Metric> {
     METRICS
         .iter()
@@ -211,29 +203,8 @@ const OPTIONAL_ENDINGS: [&str; 7] = [
 ];
 
 impl MetricId {
-    /// Like [`Self::from_name`], but also accepts a short name such as `p99`, `downtime` or `control_bytes`.
-    #[doc(hidden)]
-    pub fn from_short_name(name: &str) -> Option<Self> {
-        let endings = OPTIONAL_ENDINGS.map(|ending| format!("{name}{ending}"));
-        let mut longer = endings
-            .into_iter()
-            .chain([format!("{LATENCY_PREFIX}{name}")]);
-        Self::from_name(name).or_else(|| longer.find_map(|name| Self::from_name(&name)))
-    }
-
-    /// Lists the short names for which [`Self::from_short_name`] returns this metric.
-    #[doc(hidden)]
-    pub fn short_names(self) -> impl Iterator<Item = &'static str> {
-        let name = self.name();
-        let stems = OPTIONAL_ENDINGS.map(|ending| name.strip_suffix(ending));
-        let names = stems.into_iter().chain([name.strip_prefix(LATENCY_PREFIX)]);
-        names
-            .flatten()
-            .filter(move |short| Self::from_short_name(short) == Some(self))
-    }
-
-    /// Returns the metric with this name, which must not have a scope. Besides the declared
-    /// metrics, any percentile of the latency is a metric, such as `latency_ms_p95`.
+    /// Returns the metric with this name in `lbsim list metrics`, or `None` if there is no such metric.
+    /// Any percentile of the latency is a metric, such as `latency_ms_p95`.
     pub fn from_name(name: &str) -> Option<Self> {
         let mut declared = declared_metrics().map(|metric| metric.id);
         let Some(rank) = name
@@ -246,25 +217,49 @@ impl MetricId {
         Some(id.unwrap_or(Self::LatencyMsAt(rank)))
     }
 
+    /// Returns the name that users type and see.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Custom(name) => name,
+            _ => self.metric().name,
+        }
+    }
+}
+
+// For the other crates of lbsim.
+#[doc(hidden)]
+impl MetricId {
+    /// Like [`Self::from_name`], but also accepts a short name such as `p99`, `downtime` or `control_bytes`.
+    pub fn from_short_name(name: &str) -> Option<Self> {
+        let endings = OPTIONAL_ENDINGS.map(|ending| format!("{name}{ending}"));
+        let mut longer = endings
+            .into_iter()
+            .chain([format!("{LATENCY_PREFIX}{name}")]);
+        Self::from_name(name).or_else(|| longer.find_map(|name| Self::from_name(&name)))
+    }
+
+    /// Lists the short names for which [`Self::from_short_name`] returns this metric.
+    pub fn short_names(self) -> impl Iterator<Item = &'static str> {
+        let name = self.name();
+        let stems = OPTIONAL_ENDINGS.map(|ending| name.strip_suffix(ending));
+        let names = stems.into_iter().chain([name.strip_prefix(LATENCY_PREFIX)]);
+        names
+            .flatten()
+            .filter(move |short| Self::from_short_name(short) == Some(self))
+    }
+
     /// Returns the definition of the metric.
     pub fn metric(self) -> &'static Metric {
         MetricRef::from(self).metric()
     }
 
-    /// Returns the name that users type and see.
-    pub fn name(self) -> &'static str {
-        self.metric().name
-    }
-
     /// Returns whether this is the mean, a percentile or the maximum of the request latency.
-    #[doc(hidden)]
     pub fn is_latency(self) -> bool {
         matches!(self, Self::LatencyMsMean | Self::LatencyMsMax)
             || self.latency_percentile().is_some()
     }
 
     /// Returns the error rate of the requests whose latency this is, or `None` if it is no latency.
-    #[doc(hidden)]
     pub fn error_rate_of_latency(self) -> Option<Self> {
         match self {
             Self::DuringLatencyMsP99 => Some(Self::DuringErrorRate),
@@ -275,13 +270,11 @@ impl MetricId {
     }
 
     /// Returns the quantile of a metric that is a percentile, such as 0.99 for any p99.
-    #[doc(hidden)]
     pub fn quantile(self) -> Option<f64> {
         self.percentile().map(|(_, rank)| rank.quantile())
     }
 
     /// Returns which percentile of the request latency this is, or `None` for any other metric.
-    #[doc(hidden)]
     pub const fn latency_percentile(self) -> Option<Percentile> {
         match self.percentile() {
             Some((Distribution::Latency, rank)) => Some(rank),
@@ -298,7 +291,6 @@ impl MetricId {
     }
 
     /// Refers to this metric in the request kind named `scope`.
-    #[doc(hidden)]
     pub const fn in_scope(self, scope: &str) -> MetricRef<'_> {
         MetricRef {
             id: self,
@@ -312,7 +304,6 @@ impl MetricId {
 /// Lookups such as `Point::mean` in the job runner accept anything that converts to it: a
 /// [`MetricId`] or a [`&Metric`](Metric). It displays as the name that users type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct MetricRef<'a> {
     /// Identifies what is measured.
     pub id: MetricId,
@@ -403,7 +394,6 @@ impl fmt::Display for MetricRef<'_> {
 
 /// A column of a table that has one row for each server, node or sample interval of a run.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct PartColumn {
     /// The column's header.
     pub name: &'static str,
@@ -432,8 +422,9 @@ macro_rules! metrics {
         $($(#[doc = $meaning:literal])+ $name:literal => $id:ident: $unit:literal,
             $combination:ident $(($distribution:ident, $ppm:literal))? $(, $better:ident)? $([$feature:ident])? = $get:expr;)+
     ) => {
-        /// Identifies a metric of a whole run.
+        /// Identifies a metric of a whole run. [`Metrics`](crate::Metrics) holds the values.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
         pub enum MetricId {
             $($(#[doc = $meaning])+ $id,)+
             /// A percentile of the latency that has no variant of its own.
@@ -618,7 +609,6 @@ fn group(scenario: &Scenario, index: usize) -> Option<(usize, &ServerGroup)> {
 }
 
 /// The columns that follow the axes in `servers.csv`, `balancers.csv` and the time series.
-#[doc(hidden)]
 pub const DETAIL_KEYS: [KeyColumn; 2] = [POLICY_KEY, REPLICATION_KEY];
 
 const POLICY_KEY: KeyColumn = key(
@@ -632,7 +622,6 @@ const REPLICATION_KEY: KeyColumn = key(
 
 /// Returns the metric that a user named, such as `utilization` or `export.success_rate`. Code
 /// that knows its metric uses [`MetricId`] instead.
-#[doc(hidden)]
 pub fn metric(name: &str) -> Option<&'static Metric> {
     MetricRef::parse(name).map(MetricRef::metric)
 }

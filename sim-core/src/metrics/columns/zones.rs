@@ -7,7 +7,6 @@ use crate::model::failure::RequestOutcome;
 
 /// The metrics of one zone in one run.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct ZoneMetrics {
     /// Utilization of the zone's servers.
     pub utilization: Option<f64>,
@@ -18,7 +17,6 @@ pub struct ZoneMetrics {
 }
 
 /// Computes the metrics of each zone, in the order of [`Scenario::zone_names`].
-#[doc(hidden)]
 pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneMetrics> {
     let names = scenario.zone_names();
     if names.is_empty() {

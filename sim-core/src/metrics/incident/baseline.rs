@@ -44,14 +44,14 @@ fn take_baseline(scenario: &Scenario, result: RunResult) -> Baseline {
 }
 
 /// The part that a run plays in the comparison of an incident with its [`Baseline`]. See
-/// [`Scenario::needs_baseline`](crate::Scenario::needs_baseline).
+/// [`Scenario::needs_baseline`](crate::config::Scenario::needs_baseline).
 #[derive(Clone, Debug, Default)]
 pub enum BaselineRole {
     /// The run has no baseline, so the default limit on the p99 does not apply.
     #[default]
     None,
     /// The run leaves out the faults of the incident, and gives a
-    /// [`RunResult::baseline`](crate::RunResult::baseline).
+    /// [`RunResult::baseline`](crate::metrics::run_result::RunResult::baseline).
     Measure,
     /// The incident is compared with this baseline of the same scenario and replication.
     CompareWith(Box<Baseline>),
@@ -80,7 +80,7 @@ pub struct BaselineTotals {
     pub measured: Requests,
     /// The number of all simulated requests, including those of the warm-up and the cooldown.
     pub simulated_requests: u64,
-    /// See [`RunResult::unfinished_ns`](crate::RunResult::unfinished_ns).
+    /// See [`RunResult::unfinished_ns`](crate::metrics::run_result::RunResult::unfinished_ns).
     pub unfinished_ns: Option<Nanos>,
     /// Whether the queues kept growing. The latencies of such a baseline excuse almost any delay.
     /// This is examined only if the baseline keeps faults at 0 s, and is otherwise false.

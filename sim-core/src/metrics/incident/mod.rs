@@ -26,7 +26,6 @@
 mod baseline;
 pub(crate) mod bins;
 pub(crate) mod counts;
-#[doc(hidden)]
 pub mod downtime;
 mod outages;
 mod plan;

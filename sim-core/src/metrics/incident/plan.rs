@@ -6,7 +6,6 @@ use crate::config::faults::times::FaultTimes;
 use crate::config::{Fault, FaultKind, Scenario};
 use crate::util::time::Nanos;
 
-#[doc(hidden)]
 impl Scenario {
     /// Returns whether the faults cause an incident that can pass. They do not if one of them repeats forever,
     /// or if all are permanent changes at 0 s.

@@ -52,7 +52,6 @@ impl IncidentResult {
 
     /// Returns the part of the downtime that lies in `time_ns`, or `None` if that ends before the
     /// incident starts.
-    #[doc(hidden)]
     pub fn downtime_in_ns(&self, time_ns: &Range<Nanos>) -> Option<Nanos> {
         let overlap_ns = |outage: &Range<Nanos>| {
             let end_ns = outage.end.min(time_ns.end);
@@ -63,7 +62,6 @@ impl IncidentResult {
 
     /// Returns the requests that show the service without the incident: those of the baseline, or else
     /// those before the first change.
-    #[doc(hidden)]
     pub fn unaffected(&self) -> &Requests {
         self.baseline
             .as_ref()

@@ -13,6 +13,7 @@ use crate::policy::common::hash_policy::{HashPolicy, HashPolicyConfig};
 use crate::policy::hashing::Maglev;
 use crate::policy::hashing::maglev::{is_prime, next_prime};
 use crate::policy::prelude::*;
+use crate::settings::checker::SERVER_COUNT_KEYS;
 
 /// Envoy's limit on the table size.
 const MAX_TABLE_SIZE: u32 = 5_000_011;

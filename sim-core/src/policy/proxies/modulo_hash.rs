@@ -48,7 +48,6 @@ impl Parameters for ModuloHashConfig {
 impl PolicyConfig {
     /// Returns whether the policy is HAProxy's map-based hash, with which even `option redispatch`
     /// selects the same server again until that server is marked as down.
-    #[doc(hidden)]
     pub fn is_map_based_hash(&self) -> bool {
         matches!(self.underlying(), Self::ModuloHash(_))
     }

@@ -9,7 +9,6 @@ use crate::settings::toml_tree::Value;
 use crate::settings::value_types::ValueType;
 
 /// A nested table that is read into a [`Settings`] struct.
-#[doc(hidden)]
 pub struct Table;
 
 impl<T: Settings + Default> ValueType<T> for Table {

@@ -11,11 +11,9 @@ use crate::settings::toml_tree::Value;
 use crate::settings::value_types::{Flag, ValueType};
 
 /// The one word for a limit, a timeout or a table that is absent.
-#[doc(hidden)]
 pub const OFF: &str = "off";
 
 /// The word for a table that is present, and states none of its keys.
-#[doc(hidden)]
 pub const ON: &str = "on";
 
 /// An `Option`. The first field is the word that stands for `None`, such as `"all"`. If it is

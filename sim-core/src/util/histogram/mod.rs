@@ -69,7 +69,6 @@ impl LatencyHistogram {
     }
 
     /// Returns the durations that share a bucket with `ns`.
-    #[doc(hidden)]
     pub fn bucket(&self, ns: Nanos) -> RangeInclusive<Nanos> {
         self.counts.lowest_equivalent(ns)..=self.counts.highest_equivalent(ns)
     }

@@ -78,7 +78,6 @@ settings! {
     }
 }
 
-#[doc(hidden)]
 impl NetworkFault {
     /// Returns whether the fault affects the messages of `channel`.
     pub const fn affects(&self, channel: Channel) -> bool {
@@ -307,7 +306,6 @@ impl Route {
 
 impl Channel {
     /// Returns the name of these messages in a sentence, such as `health checks`.
-    #[doc(hidden)]
     pub const fn noun(self) -> &'static str {
         match self {
             Self::All => "messages",

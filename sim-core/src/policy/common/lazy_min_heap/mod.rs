@@ -47,7 +47,7 @@ const MAX_ENTRIES_PER_SERVER: usize = 2;
 /// 2. Every eligible server whose current key is below `limit` has a live entry with at most that
 ///    key. The caller maintains this by calling [`Self::offer`] when a key falls or a server becomes
 ///    eligible. So if the top entry is live and current, no eligible server has a lower key.
-/// 3. All entries are below `limit`, and their number is at most n times [`MAX_ENTRIES_PER_SERVER`].
+/// 3. All entries are below `limit`, and there are at most two of them per server.
 ///
 /// Ranks break ties; see [`Self::advance_rank`].
 ///

@@ -22,7 +22,7 @@ use crate::util::time::Nanos;
 /// A direct write does not compile:
 ///
 /// ```compile_fail,E0616
-/// # use sim_core::{policy::view::View, util::ids::ServerId};
+/// # use sim_core::engine::prelude::*;
 /// fn send(view: &mut View) {
 ///     view.states[ServerId(0)].local_in_flight += 1;
 /// }
@@ -68,18 +68,16 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     }
 
     /// Counts an attempt as sent to `server` at `at_ns`, and calls [`Policy::on_send`].
-    #[doc(hidden)]
     #[inline]
-    pub fn begin_attempt(&mut self, server: ServerId, at_ns: Nanos) {
+    pub(crate) fn begin_attempt(&mut self, server: ServerId, at_ns: Nanos) {
         let state = &mut self.view.states[server];
         state.local_in_flight += 1;
         self.policy.on_send(server, state, at_ns);
     }
 
     /// Counts an attempt at `server` as ended, and calls [`Policy::on_response`].
-    #[doc(hidden)]
     #[inline]
-    pub fn end_attempt(&mut self, server: ServerId, result: &AttemptResult) {
+    pub(crate) fn end_attempt(&mut self, server: ServerId, result: &AttemptResult) {
         let state = &mut self.view.states[server];
         state.local_in_flight -= 1;
         self.policy.on_response(server, state, result);

@@ -139,14 +139,12 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     }
 
     /// Counts a request as in flight while it waits for a retry on the same server.
-    #[doc(hidden)]
-    pub fn begin_retry_reservation(&mut self, server: ServerId) {
+    pub(crate) fn begin_retry_reservation(&mut self, server: ServerId) {
         self.change(server, |view| view.states[server].local_in_flight += 1);
     }
 
     /// Ends what [`Self::begin_retry_reservation`] has begun.
-    #[doc(hidden)]
-    pub fn end_retry_reservation(&mut self, server: ServerId) {
+    pub(crate) fn end_retry_reservation(&mut self, server: ServerId) {
         self.change(server, |view| view.states[server].local_in_flight -= 1);
     }
 

@@ -13,9 +13,11 @@ use std::process::{Command, ExitCode};
 use lbsim_testbed::ResponseStyle::{NotFound, Streamed, Whole};
 use lbsim_testbed::{Program, Proxy, ResponseStyle, Trial, TrialResult, Upstream};
 use sim_core::UserError;
+use sim_core::config::Scenario;
+use sim_core::engine::simulation::{Options, simulate};
+use sim_core::metrics::run_result::RunResult;
 use sim_core::util::format::group_digits;
 use sim_core::util::time::{MILLISECOND, seconds};
-use sim_core::{Options, RunResult, Scenario, simulate};
 use toml::Table;
 
 /// A key of a scenario and its value in TOML.

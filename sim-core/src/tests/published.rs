@@ -4,15 +4,15 @@
 //! Each test drives one node whose view is set by hand. Seeds are fixed, and observed fractions
 //! must be within five standard deviations of the expected value.
 
-use sim_core::config::Scenario;
-use sim_core::messages::attempt_result::{AttemptResult, Status};
-use sim_core::params::RunParams;
-use sim_core::policy::PolicyState;
-use sim_core::policy::view::blocklist::BlockReasons;
-use sim_core::policy::view::{Candidates, FailureCutoff, View};
-use sim_core::util::ids::{NodeId, ServerId};
-use sim_core::util::rng::{Purpose, SimRng, stream};
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
+use crate::config::Scenario;
+use crate::messages::attempt_result::{AttemptResult, Status};
+use crate::params::RunParams;
+use crate::policy::PolicyState;
+use crate::policy::view::blocklist::BlockReasons;
+use crate::policy::view::{Candidates, FailureCutoff, View};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, SimRng, stream};
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
 
 /// A single node, driven directly by the test.
 struct Node {
