@@ -309,6 +309,7 @@ impl<'a> PointChanges<'a> {
 
         check_designs(self.changes, &explicit, document.root())?;
         policy_tables.inherit(&mut document);
+        replaced.extend(policy_tables.find_replaced_proxy());
         replaced.extend(self.list_dropped_keys(document.root()));
         Ok(Applied {
             document,

@@ -16,6 +16,7 @@ use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Entry, Override, TomlNode, Value, join, split_key};
 
 use super::{Change, SET, is_unset};
+use crate::study::audit::IgnoredKey;
 use crate::study::leaves::find;
 use crate::study::{Document, POLICY};
 
@@ -169,6 +170,26 @@ impl<'a> PolicyTables<'a> {
     /// Returns whether `edit` sets the algorithm of a proxy, but the policy `name` is itself an algorithm.
     fn is_algorithm_replaced(&self, name: &str, edit: &Edit) -> bool {
         edit.path_in_table() == "of" && self.find_replacing_algorithm(name, &edit.policy).is_some()
+    }
+
+    /// Returns the table of the user's proxy, if it is the only stated table and no compared policy inherits it.
+    /// A plain algorithm detects failures through heartbeats, so it can meet an SLO that the proxy misses.
+    pub fn find_replaced_proxy(&self) -> Option<IgnoredKey> {
+        let [table] = self.stated?.entries() else {
+            return None;
+        };
+        let is_proxy = find_proxy(base_name(&table.node).unwrap_or(&table.key)).is_some();
+        let is_inherited = self
+            .compared
+            .iter()
+            .any(|name| self.inherits(name, &table.key));
+        if !is_proxy || is_inherited {
+            return None;
+        }
+
+        let key = join(POLICY, &format_key(&table.key));
+        let cause = format!("{POLICY}={}", self.compared.join(","));
+        Some(IgnoredKey::new(&key, cause))
     }
 
     /// Gives each policy of `document` its inherited table. All overrides must already be applied.
