@@ -7,7 +7,7 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::OnceLock;
 
-use super::{ConfigError, Scenario};
+use super::{ConfigError, PolicyConfig, Scenario};
 use crate::settings::KeyDeclaration;
 use crate::settings::prelude::*;
 
@@ -84,6 +84,11 @@ impl Scenario {
     /// Returns whether the scenario turns on the extension called `name`.
     pub fn has_extension(&self, name: &str) -> bool {
         self.extensions.iter().any(|table| table.name == name)
+    }
+
+    /// Returns whether a run executes a policy or an extension that the program has added to lbsim.
+    pub fn has_custom_code(&self) -> bool {
+        matches!(self.policy.underlying(), PolicyConfig::Custom(_)) || !self.extensions.is_empty()
     }
 
     /// Lets the extensions that act start faults, and reserves their spare servers. Returns the errors

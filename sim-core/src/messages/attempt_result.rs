@@ -13,7 +13,8 @@ pub struct AttemptResult {
     /// [`crate::policy::Requirements`] that it needs response times.
     pub sent_ns: Nanos,
     /// How the attempt ended. `None` if the node stopped waiting for the response, because the
-    /// request timed out or another attempt succeeded first.
+    /// whole request timed out or another attempt succeeded first. After `timeouts.attempt`, it is
+    /// [`Status::TimedOut`].
     pub status: Option<Status>,
     /// Whether the node stopped waiting because another attempt succeeded first.
     pub lost_to_hedge: bool,
@@ -23,7 +24,9 @@ pub struct AttemptResult {
 }
 
 impl AttemptResult {
-    /// Returns the duration of the attempt. It is valid only if [`Self::sent_ns`] is set.
+    /// Returns the duration of the attempt. **The policy must set
+    /// [`Requirements::response_times`](crate::policy::Requirements::response_times),** or else this is the time since
+    /// the start of the run.
     pub const fn latency_ns(&self) -> Nanos {
         self.at_ns - self.sent_ns
     }

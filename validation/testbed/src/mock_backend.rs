@@ -45,7 +45,7 @@ impl Admission {
         match self {
             Self::Accepted => None,
             Self::Failed(ErrorClass::Application) => Some(500),
-            Self::Failed(ErrorClass::Gateway) | Self::Full => Some(503),
+            Self::Failed(_) | Self::Full => Some(503),
         }
     }
 }

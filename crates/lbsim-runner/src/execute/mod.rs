@@ -213,10 +213,10 @@ fn catch_panic<T>(
         None => panic.downcast_ref::<&str>().copied().unwrap_or_default(),
     };
     let text = message.replace('\n', " ");
-    let cause = if scenario.extensions.is_empty() {
-        "internal error in lbsim"
+    let cause = if scenario.has_custom_code() {
+        "your policy, your extension or lbsim panicked"
     } else {
-        "an extension or lbsim panicked"
+        "internal error in lbsim"
     };
     Err(ExecuteError::RunFailed(format!("{cause}: {text}")))
 }

@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 
-use sim_core::config::{Arrivals, PolicyConfig, Scenario};
+use sim_core::config::{Arrivals, Scenario};
 use sim_core::metrics::columns::METRICS;
 
 use crate::util::digest::{file_digest, value_digest};
@@ -42,9 +42,9 @@ pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
         trace.length_ns = None;
     }
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    let is_custom = matches!(scenario.policy.underlying(), PolicyConfig::Custom(_))
-        || !scenario.extensions.is_empty();
-    let binary = is_custom.then(|| LazyLock::force(&BINARY_DIGEST));
+    let binary = scenario
+        .has_custom_code()
+        .then(|| LazyLock::force(&BINARY_DIGEST));
     value_digest(&(SCHEMA, ENGINE, metrics, canonical, trace, binary))
 }
 
