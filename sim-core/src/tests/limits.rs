@@ -84,3 +84,19 @@ fn a_limit_out_of_reach_changes_nothing() {
     let messages: Vec<String> = seeds.into_par_iter().filter_map(find_effect).collect();
     assert!(messages.is_empty(), "{}", messages.join("\n\n"));
 }
+
+/// The requests of a pause overfill the queue. A limit on the connections once rejected the excess.
+#[test]
+fn unused_connections_change_nothing_after_a_pause() {
+    let count_outcomes = |limit: &str| {
+        let keys = format!(
+            "policy = lowest_latency\nworkload.arrivals.poisson.rate = 250/s\n\
+             faults = [{{ at = '10s', for = '10s', pause.balancers = '0..2' }}]\n{TIMES}\n{limit}"
+        );
+        run(&parse(&keys).expect("a valid scenario")).measured
+    };
+    assert_eq!(
+        count_outcomes("max_connections = 1000000"),
+        count_outcomes("")
+    );
+}

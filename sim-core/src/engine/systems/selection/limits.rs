@@ -75,13 +75,13 @@ impl NodeStep<'_> {
     #[cold]
     fn enforce_limits(&mut self, request: &ClientRequest) -> bool {
         let at_ns = request.arrived_ns;
+        let must_wait =
+            self.in_flight.waiting.without_connection() > 0 || !self.has_free_connection();
         if self.resumes_ns(at_ns).is_some() {
-            self.enqueue(request, self.queue_during_pause());
+            self.enqueue(request, queue_during_pause(must_wait));
             return true;
         }
 
-        let must_wait =
-            self.in_flight.waiting.without_connection() > 0 || !self.has_free_connection();
         let open_requests = self.in_flight.open_requests();
         let pending = self.in_flight.waiting.in_server_queues();
         if self
@@ -101,14 +101,6 @@ impl NodeStep<'_> {
         must_wait
     }
 
-    /// Returns the queue for the requests that arrive while the node is paused.
-    const fn queue_during_pause(&self) -> QueueId {
-        match self.params.health.max_connections {
-            Some(_) => QueueId::ForConnection,
-            None => QueueId::Shared,
-        }
-    }
-
     /// Rejects the newest of the requests that have arrived during a pause, as far as they exceed a limit.
     pub(super) fn enforce_limits_after_pause(&mut self, at_ns: Nanos) {
         let (params, node) = (self.params, self.id);
@@ -117,8 +109,8 @@ impl NodeStep<'_> {
         };
 
         let was_paused = |ns| params.fault_schedule.node_resumes_ns(node, ns).is_some();
-        let queue = self.queue_during_pause();
         while self.in_flight.open_requests() > limit {
+            let queue = queue_during_pause(self.in_flight.waiting.without_connection() > 0);
             let Some(request) = self.in_flight.waiting.pop_newest_if(queue, was_paused) else {
                 return;
             };
@@ -189,5 +181,14 @@ impl NodeStep<'_> {
         } else {
             self.in_flight.waiting.transfer(queue, QueueId::Shared);
         }
+    }
+}
+
+/// Returns the queue of a request that has arrived while its node is paused.
+const fn queue_during_pause(lacks_connection: bool) -> QueueId {
+    if lacks_connection {
+        QueueId::ForConnection
+    } else {
+        QueueId::Shared
     }
 }
