@@ -172,18 +172,18 @@ impl<'a> PolicyTables<'a> {
         edit.path_in_table() == "of" && self.find_replacing_algorithm(name, &edit.policy).is_some()
     }
 
-    /// Returns the table of the user's proxy, if it is the only stated table and no compared policy inherits it.
+    /// Returns the table of the user's proxy, if it is the only stated table and only plain algorithms are compared.
     /// A plain algorithm detects failures through heartbeats, so it can meet an SLO that the proxy misses.
     pub fn find_replaced_proxy(&self) -> Option<IgnoredKey> {
         let [table] = self.stated?.entries() else {
             return None;
         };
         let is_proxy = find_proxy(base_name(&table.node).unwrap_or(&table.key)).is_some();
-        let is_inherited = self
-            .compared
-            .iter()
-            .any(|name| self.inherits(name, &table.key));
-        if !is_proxy || is_inherited {
+        let selects_proxy = |name: &&str| {
+            let mut sources = self.list_sources(name).into_iter();
+            self.inherits(name, &table.key) || sources.any(|source| find_proxy(source).is_some())
+        };
+        if !is_proxy || self.compared.iter().any(selects_proxy) {
             return None;
         }
 
