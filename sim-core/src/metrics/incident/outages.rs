@@ -5,9 +5,10 @@
 //! change, the bad requests less the budget are summed in the order of arrival. The sum peaks where
 //! the service recovers (a CUSUM change point; Page, "Continuous Inspection Schemes", 1954). The bad
 //! requests up to each clear peak form *outages*, and the downtime is their total length. After the
-//! first outage, the sum no longer falls below 0, so that healthy time does not hide another one.
+//! first outage, the sum no longer falls below 0, so that healthy time does not hide another one, unless the
+//! baseline has bursts of its own. The steps from the start of a sum to its peak are a *stretch*.
 //!
-//! If the run has a baseline, the baseline's bad requests are subtracted from those of the run.
+//! If the run has a baseline, `excused_bad` in `counts.rs` says which of its bad requests are subtracted.
 
 use std::ops::Range;
 
@@ -18,11 +19,11 @@ use crate::util::time::{Nanos, SECOND};
 const MIN_EXCESS_REQUESTS: f64 = 3.0;
 /// The allowance for noise, in standard deviations of the bad requests that the budget allows.
 const NOISE_DEVIATIONS: f64 = 3.0;
-/// An outage ends only with a pause in its bad requests of at least this long, and of
-/// [`MIN_PAUSE_REQUESTS`]. Shorter gaps are usual while only a part of the requests is bad.
-const MIN_PAUSE_NS: Nanos = SECOND;
+/// An outage ends only with a gap in its bad requests of at least this long, and of
+/// [`MIN_GAP_REQUESTS`]. Shorter gaps are usual while only a part of the requests is bad.
+const MIN_GAP_NS: Nanos = SECOND;
 /// Fewer good requests than this cannot show that a limit of 1% holds.
-const MIN_PAUSE_REQUESTS: u64 = 100;
+const MIN_GAP_REQUESTS: u64 = 100;
 
 /// The requests that are bad for one limit, in some time span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -171,23 +172,22 @@ fn find_stretches(steps: &[Step], budget: f64) -> Vec<bool> {
 /// from its first to its last bad request.
 pub(crate) fn find_outages_ns(steps: &[Step], budget: f64) -> Vec<Range<Nanos>> {
     let mut outages_ns: Vec<Range<Nanos>> = Vec::new();
-    let mut pause_requests = 0;
+    let mut gap_requests = 0;
     for (step, is_counted) in steps.iter().zip(find_stretches(steps, budget)) {
         let bad = step.bad;
         if bad.count <= step.baseline_bad || !is_counted {
-            pause_requests += step.requests;
+            gap_requests += step.requests;
             continue;
         }
         match outages_ns.last_mut() {
             Some(last)
-                if bad.first_ns < last.end + MIN_PAUSE_NS
-                    || pause_requests < MIN_PAUSE_REQUESTS =>
+                if bad.first_ns < last.end + MIN_GAP_NS || gap_requests < MIN_GAP_REQUESTS =>
             {
                 last.end = last.end.max(bad.last_ns);
             }
             _ => outages_ns.push(bad.first_ns..bad.last_ns),
         }
-        pause_requests = 0;
+        gap_requests = 0;
     }
     outages_ns
 }
@@ -275,11 +275,11 @@ mod tests {
             ("a change saves no budget", 1_000, 1_000, "|0 0 0 0 0 0 0 |50", "7100-7900"),
             ("a stretch ends the sum", 1_000, 1_000, "|12 0 0 |90", "3100-3900"),
             ("small bursts are pooled", 200, 10, "|2 |2 |2 |2 |2 |2", "20-1180"),
-            ("a pause of 1 s ends it", 200, 1_000, "|90>220 0 0 0 0 0 90", "20-220 1220-1380"),
+            ("a gap of 1 s ends it", 200, 1_000, "|90>220 0 0 0 0 0 90", "20-220 1220-1380"),
             ("a shorter one does not", 200, 1_000, "|90>221 0 0 0 0 0 90", "20-1380"),
-            ("a pause of 100 requests ends it", 1_000, 100, "|50 0 50", "100-900 2100-2900"),
+            ("a gap of 100 requests ends it", 1_000, 100, "|50 0 50", "100-900 2100-2900"),
             ("a smaller one does not", 1_000, 99, "|50 0 50", "100-2900"),
-            ("each pause counts anew", 1_000, 60, "|50 0 50 0 50", "100-4900"),
+            ("each gap counts anew", 1_000, 60, "|50 0 50 0 50", "100-4900"),
             ("a client waits until its end", 1_000, 8, "|8>15000 8 0", "100-15000"),
             ("the baseline's is none", 1_000, 1_000, "|500-500 0 200 500-500", "2100-2900"),
             ("the baseline adds noise", 1_000, 1_000, "|133-91", ""),

@@ -31,7 +31,8 @@ pub struct IncidentResult {
     pub before: Requests,
     /// The totals of the baseline, if the run was compared with one.
     pub baseline: Option<BaselineTotals>,
-    /// The last third of the time after the last change.
+    /// The last third of the time after the last change, or after the start of an endless fault. If no request arrives
+    /// in that third, it is all the time after the faults.
     pub afterward: Requests,
     /// All the time in which a temporary fault is active.
     pub during: Requests,
@@ -127,7 +128,7 @@ impl Requests {
 /// The requests of a run by their time of arrival, in intervals of equal length.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
-    /// The start of the first interval. The incident starts with an interval, shortly after it.
+    /// The start of the first interval. The incident starts a few intervals later, at the start of an interval.
     pub start_ns: Nanos,
     /// The length of an interval.
     pub interval_ns: Nanos,
