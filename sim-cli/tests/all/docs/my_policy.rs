@@ -157,9 +157,9 @@ fn an_example_uses_every_documented_item() {
         section(&reference, "## Parameters", "## Test harness"),
         section(&module, "//! * Declare", "//! # Value types"),
     ];
-    // These are commands, paths, placeholders and the names of arguments.
+    // These are commands, paths, scenario keys, placeholders and the names of arguments.
     let prose = "policy NAME list policies impl Iterator Item node depends_on problem \
-                 rust sim cli examples policy_api rs ms";
+                 rust sim cli examples policy_api rs ms timeouts attempt heartbeat piggyback";
     let code = API_EXAMPLE.lines().map(str::trim_start);
     let code = code.filter(|line| !line.starts_with("//"));
     let used: Vec<&str> = code.chain([prose]).flat_map(identifiers).collect();
