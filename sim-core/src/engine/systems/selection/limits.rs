@@ -109,8 +109,18 @@ impl NodeStep<'_> {
         };
 
         let was_paused = |ns| params.fault_schedule.node_resumes_ns(node, ns).is_some();
-        while self.in_flight.open_requests() > limit {
-            let queue = queue_during_pause(self.in_flight.waiting.without_connection() > 0);
+        loop {
+            // As on arrival, the queues of the servers count only against the connections.
+            let lacks_connection = self.in_flight.waiting.without_connection() > 0;
+            let mut count = self.in_flight.open_requests();
+            if !lacks_connection {
+                count -= self.in_flight.waiting.in_server_queues();
+            }
+            if count <= limit {
+                return;
+            }
+
+            let queue = queue_during_pause(lacks_connection);
             let Some(request) = self.in_flight.waiting.pop_newest_if(queue, was_paused) else {
                 return;
             };
