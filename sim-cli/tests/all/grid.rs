@@ -175,9 +175,10 @@ fn the_heading_shows_a_warm_up_that_a_herd_takes_from_a_stated_duration() {
         ("--policy lowest_latency --duration 20s --warmup 6s", false),
         ("--policy lowest_latency", false),
         ("--policy random --duration 20s", false),
-        // A run with a fault keeps its usual warm-up, as a replay does.
+        // Changing traffic keeps its usual warm-up, as a replay does.
         (
-            "--policy lowest_latency --duration 20s --fault crash",
+            "--policy lowest_latency --duration 20s \
+             --set \"workload.arrivals={ramp={from='10%',to='50%',over='20s'}}\"",
             false,
         ),
     ] {
