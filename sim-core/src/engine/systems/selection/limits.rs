@@ -104,24 +104,21 @@ impl NodeStep<'_> {
     /// Rejects the newest of the requests that have arrived during a pause, as far as they exceed a limit.
     pub(super) fn enforce_limits_after_pause(&mut self, at_ns: Nanos) {
         let (params, node) = (self.params, self.id);
-        let Some(limit) = params.health.max_in_flight() else {
-            return;
-        };
-
-        let was_paused = |ns| params.fault_schedule.node_resumes_ns(node, ns).is_some();
         loop {
-            // As on arrival, the queues of the servers count only against the connections.
-            let lacks_connection = self.in_flight.waiting.without_connection() > 0;
-            let mut count = self.in_flight.open_requests();
-            if !lacks_connection {
-                count -= self.in_flight.waiting.in_server_queues();
-            }
-            if count <= limit {
-                return;
-            }
+            let open_requests = self.in_flight.open_requests();
+            let waiting = &mut self.in_flight.waiting;
+            let pending = waiting.in_server_queues();
+            let must_wait = waiting.without_connection() > 0;
 
-            let queue = queue_during_pause(lacks_connection);
-            let Some(request) = self.in_flight.waiting.pop_newest_if(queue, was_paused) else {
+            // As on arrival, the limits count only the other requests.
+            let is_excess = |ns| {
+                params
+                    .health
+                    .is_over_limit(open_requests - 1, pending, must_wait)
+                    && params.fault_schedule.node_resumes_ns(node, ns).is_some()
+            };
+            let Some(request) = waiting.pop_newest_if(queue_during_pause(must_wait), is_excess)
+            else {
                 return;
             };
             self.reject_over_limit(at_ns, &request);
