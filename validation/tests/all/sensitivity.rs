@@ -39,7 +39,7 @@ const ERRORS: [InjectedError; 7] = [
         to: "mean = \"10.1ms\"",
         metric: "mean_sojourn",
     },
-    // One request in 10,000 fails.
+    // The error rate is 0.01%.
     InjectedError {
         case: "mmc-c1-r0.5",
         from: "capacity_gate = false",

@@ -91,7 +91,7 @@ impl Cluster<'_> {
         self.compare("", "join_known_ms", known_ms, 0.7..=1.0)
     }
 
-    /// Compares the packets and the bytes per second while nothing happens.
+    /// Compares the packets and the bytes per second without a fault.
     fn compare_idle_traffic(&self) -> [String; 2] {
         let runs = self.simulate("", 2, 70);
         let packets_per_s = mean(values(&runs, MetricId::MemberMessagesPerS));
