@@ -1,4 +1,7 @@
 //! Applies overrides to a parsed scenario file, and keeps its values in their full form.
+//!
+//! `--set`, sweeps and the web UI all edit a file through this module, so no other code sees a short form such
+//! as `service_time = "20ms"`.
 
 use super::short_forms::{expand_policy, expand_values};
 use super::variants::inherit_from_bases;

@@ -9,7 +9,7 @@ use crate::util::time::Nanos;
 /// Simultaneous messages with the same attempt number are processed in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ServerMessage {
-    /// One try of a request.
+    /// One attempt of a request.
     Attempt {
         /// An encoded [`Tag`], which the response echoes.
         request: u64,

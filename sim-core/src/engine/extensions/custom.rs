@@ -1,5 +1,8 @@
 //! Extensions: systems, settings and metrics that a program adds to the command line. See
 //! `docs/guides/custom-system.md` for a guide.
+//!
+//! `main_with` registers the extensions once per process, because the lists of scenario keys and metrics are
+//! global too. Their settings are then keys of the scenario, and their metrics are `MetricId::Custom`.
 
 use std::any::Any;
 use std::fmt::Debug;

@@ -1,7 +1,8 @@
 //! The *fleet* of a view: the servers that have been added and not removed, as far as the load balancer
 //! knows. A policy's tables and counts cover only these.
 //!
-//! A crash, a drain or a restart does not change the fleet. Every available server is in it.
+//! A crash, a drain or a restart does not change the fleet. Every available server is in it. The engine's
+//! arrays are larger: they have a row for every server ID that the run can use.
 
 use std::sync::Arc;
 

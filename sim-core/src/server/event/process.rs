@@ -1,4 +1,5 @@
-//! The state that lasts only as long as one process of a server.
+//! The state that lasts only as long as one process of a server. Whatever a process learns, such as its
+//! latency and its cache, belongs here, because each start replaces it.
 
 use super::Job;
 use super::codel::CoDelState;
