@@ -14,7 +14,7 @@ const STANDARD_ERRORS: f64 = 2.0;
 ///
 /// **The factor is fitted, and does not follow from theory.** It was chosen on 400 made-up pools of workers, so that
 /// the interval of the p99 covers the true value for over 90% of their logs. `docs/explanation/accuracy.md` gives the
-/// coverage for other logs.
+/// coverage for the log of a real fleet.
 const BURST_ERROR_FACTOR: f64 = 60.0;
 
 impl Point {
