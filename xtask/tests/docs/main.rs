@@ -1,5 +1,6 @@
 //! Checks the links, file names and wording of the documentation, without building the simulator.
 
+mod anchors;
 mod paths;
 mod repository;
 mod style;

@@ -1,6 +1,6 @@
 //! Generates parts of reference pages, and fails if a page is out of date.
 //!
-//! Each page starts with a hand-written introduction, and everything below [`MARKER`] is generated.
+//! Each page starts with an introduction, and only the text below [`MARKER`] is generated.
 //! `cargo xtask bless` runs the tests with `LBSIM_UPDATE` set, which rewrites the files.
 
 use std::fs;
