@@ -10,7 +10,8 @@ use crate::util::statistics::Direction;
 pub(crate) static CUSTOM_METRICS: OnceLock<Vec<(&str, &[CustomMetric])>> = OnceLock::new();
 
 /// A number that an [`Extension`](crate::engine::prelude::Extension) reports for each run.
-/// Results show its mean over the runs.
+/// Results show its mean over the runs in which it is known. A limit in `[slo]` applies only to the
+/// runs that have the extension.
 #[derive(Clone, Copy, Debug)]
 pub struct CustomMetric {
     /// The name in `--metric`, CSV files and JSON.

@@ -13,13 +13,19 @@
 //!
 //! Each key in [`settings!`](crate::settings!) has a value type, which says how the key is parsed and validated.
 //!
-//! | For | Use |
-//! |---|---|
-//! | numbers | [`count`], [`at_least`], [`above`] |
-//! | durations | [`TIME`], [`POSITIVE_TIME`] |
-//! | `true` or `false` | [`Flag`], [`CapacityGate`] |
-//! | one of several words | [`OneOf`], [`Words`] |
-//! | a value or a word | [`OrWord`], [`or_off`] |
+//! | For | Use | Type of the field |
+//! |---|---|---|
+//! | whole numbers | [`count`] | `u32` or `u64` |
+//! | other numbers | [`at_least`], [`above`] | `f64` |
+//! | durations | [`TIME`], [`POSITIVE_TIME`] | [`Nanos`] |
+//! | `true` or `false` | [`Flag`] | `bool` |
+//! | the key `capacity_gate` | [`CapacityGate`] | [`Gate`] |
+//! | one of several words | [`OneOf`], [`Words`] | an `enum`, which for `OneOf` is declared in `settings!` |
+//! | a value or a word | [`OrWord`], [`or_off`] | an `Option`, which is `None` for the word |
+//!
+//! To skip servers that look full, declare `"capacity_gate" => capacity_gate: Gate = Gate::On, CapacityGate;`, and
+//! pass its value to [`Candidates::is_eligible`] and [`Candidates::draw_eligible`]. By default, requests then wait
+//! at the load balancer while all servers are full. Without that key, they are rejected if the policy selects none.
 
 #[doc(no_inline)]
 pub use rand::{Rng, RngExt};

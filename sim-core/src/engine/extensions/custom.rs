@@ -28,6 +28,7 @@ pub trait Extension: Settings + Clone + Debug + Send + Sync + 'static {
 
     /// Returns how many servers the systems may add in one run, which can be 0, if they act through
     /// [`Faults`](crate::engine::faults::Faults). Returns `None` if they do not, which simulates faster.
+    /// All extensions of a run share their spare servers.
     fn spare_servers(&self) -> Option<u32> {
         None
     }
@@ -65,6 +66,9 @@ pub struct CustomExtension {
 impl CustomExtension {
     /// Creates an extension that a scenario turns on with the table `[name]`. `description` is one
     /// sentence for `lbsim list keys`.
+    ///
+    /// The program refuses to start if the name of the extension or of one of its metrics is already
+    /// that of a metric, a top-level key or a CSV column.
     pub fn new<E: Extension + Default>(name: &'static str, description: &'static str) -> Self {
         Self {
             table: ExtensionConfig {

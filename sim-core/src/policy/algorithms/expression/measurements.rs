@@ -11,7 +11,8 @@ const MIN_ERROR_RATE: f64 = 1e-4;
 /// What one load balancer has measured of one server.
 ///
 /// The averages decay only while no request is in flight. Otherwise a server that hangs would look
-/// better the longer it does.
+/// better the longer it does. They start at 0, and are close to the plain mean of all responses until
+/// the time constant has passed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Measurements {
     response_ms: DecayingMean,

@@ -78,6 +78,9 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     /// Adds reasons not to use a server. The node no longer selects it, but the attempts that it has
     /// already sent continue. A system of your own passes [`BlockReasons::MANUAL`].
     ///
+    /// The server still counts in `utilization` and `servers_mean`. Long-lived connections also keep
+    /// sending requests to a blocked or draining server, until a removal or a restart closes them.
+    ///
     /// ```
     /// use sim_core::engine::prelude::*;
     ///
