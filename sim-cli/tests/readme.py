@@ -1,7 +1,7 @@
-"""Runs the installation commands and the Python code of the README and the tutorial.
+"""Runs the installation commands and the Python code of the README, the tutorial and the Python guide.
 
 `cargo xtask wheel-test` starts this test in an empty virtual environment, and its later tests use the
-package that the README installs there. With `LBSIM_UPDATE=1`, the test redraws the tutorial's figure.
+package that the guide installs there. With `LBSIM_UPDATE=1`, the test redraws the tutorial's figure.
 all/docs/readme.rs checks the `lbsim` commands and their output.
 """
 
@@ -21,6 +21,7 @@ from unittest import mock
 ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 TUTORIAL = (ROOT / "docs/tutorial/first-sweep.md").read_text(encoding="utf-8")
+GUIDE = (ROOT / "docs/guides/python.md").read_text(encoding="utf-8")
 FIGURE = ROOT / "docs/figures/tutorial.svg"
 CONSTRAINTS = Path(__file__).resolve().with_name("constraints.txt")
 # Options that make each point of a sweep take milliseconds.
@@ -96,11 +97,11 @@ def check_tutorial():
     assert read_labels(drawn) == read_labels(FIGURE), f"{FIGURE} is stale. Run `LBSIM_UPDATE=1 cargo xtask wheel-test`."
 
 
-def check_readme():
-    # The README's command has only just installed this module.
+def check_guide():
+    # The guide's command has only just installed this module.
     import lbsim
 
-    [plot] = find_blocks(README, "python")
+    plot, *_ = find_blocks(GUIDE, "python")
     with mock.patch("lbsim.sweep", functools.partial(lbsim.sweep, **SHORT)):
         exec(plot, {})
     assert any("lowest_latency" in label for label in read_labels(Path("p99.svg"))), "the plot is empty"
@@ -109,12 +110,12 @@ def check_readme():
 def main():
     install_program()
 
-    # The tutorial comes first, because it must work without the README's further packages.
+    # The tutorial comes first, because it must work without the guide's further packages.
     install_packages(TUTORIAL)
     check_tutorial()
 
-    install_packages(README)
-    check_readme()
+    install_packages(GUIDE)
+    check_guide()
 
 
 if __name__ == "__main__":

@@ -69,7 +69,8 @@ fn the_page_on_pypi_has_no_relative_links_and_shows_the_tested_examples() {
     let project: toml::Table = read("sim-cli/pyproject.toml").parse().expect("TOML");
     let file = project["project"]["readme"].as_str().expect("a path");
     let page = read(&format!("sim-cli/{file}"));
-    let readme = read("README.md");
+    // Other tests run the examples of these guides.
+    let guides = read("docs/guides/your-system.md") + &read("docs/guides/python.md");
 
     let mut is_code = false;
     for event in Parser::new(&page) {
@@ -78,7 +79,7 @@ fn the_page_on_pypi_has_no_relative_links_and_shows_the_tested_examples() {
                 assert!(dest_url.starts_with("https://"), "{dest_url}");
             }
             Event::Text(code) if is_code && !code.starts_with("$ pip ") => {
-                assert!(readme.contains(&**code), "the README lacks {code}");
+                assert!(guides.contains(&**code), "the guides lack {code}");
             }
             _ => {}
         }

@@ -150,21 +150,15 @@ fn identifiers(code: &str) -> impl Iterator<Item = &str> {
 /// An example is a crate of its own, so it compiles only if everything that it uses is public.
 #[test]
 fn an_example_uses_every_documented_item() {
-    let read = |path: &str| std::fs::read_to_string(format!("{ROOT}/{path}")).expect(path);
-    let reference = read("docs/reference/policy-api.md");
-    let module = read("sim-core/src/policy/prelude.rs");
-    let documentation = [
-        section(&reference, "## Parameters", "## Test harness"),
-        section(&module, "//! * Declare", "//! # Value types"),
-    ];
-    // These are commands, paths, scenario keys, placeholders and the names of arguments.
-    let prose = "policy NAME list policies impl Iterator Item node depends_on problem \
-                 rust sim cli examples policy_api rs ms timeouts attempt heartbeat piggyback";
+    let module = include_str!("../../../../sim-core/src/policy/prelude.rs");
+    let documentation = section(module, "//! * Declare", "//! # Value types");
+    // The only words in backticks that are not part of the API.
+    let prose = "sim-cli/examples/policy_api.rs";
     let code = API_EXAMPLE.lines().map(str::trim_start);
     let code = code.filter(|line| !line.starts_with("//"));
     let used: Vec<&str> = code.chain([prose]).flat_map(identifiers).collect();
-    let quoted = documentation.map(|text| text.split('`').skip(1).step_by(2));
-    let named = quoted.into_iter().flatten().flat_map(identifiers);
+    let quoted = documentation.split('`').skip(1).step_by(2);
+    let named = quoted.flat_map(identifiers);
     let unused: Vec<&str> = named.filter(|name| !used.contains(name)).collect();
     assert!(unused.is_empty(), "policy_api.rs does not use {unused:?}");
     assert!(

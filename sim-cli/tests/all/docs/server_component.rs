@@ -1,4 +1,4 @@
-//! Tests the example in `docs/guides/custom-system.md` that attaches a component to some servers.
+//! Tests a component that only some servers have, as in the example of `Fleet::server_entity`.
 
 use sim_core::engine::prelude::*;
 
@@ -22,12 +22,7 @@ fn mark_backlogged(mut commands: Commands, clock: Res<Clock>, fleet: Fleet) {
 }
 
 #[test]
-fn the_guide_marks_a_slow_server_until_its_queue_is_empty() {
-    let guide = include_str!("../../../../docs/guides/custom-system.md");
-    let (_, example) = guide.split_once("```rust\n/// Marks").expect("an example");
-    let (example, _) = example.split_once("```").expect("a closed block");
-    assert!(include_str!("server_component.rs").contains(example));
-
+fn a_component_marks_a_slow_server_until_its_queue_is_empty() {
     // Each server receives 50 req/s. The slow server completes 10 req/s for one second, and then needs
     // 0.8 s for the 40 requests that wait.
     let scenario = r#"
