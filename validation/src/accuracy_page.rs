@@ -1,4 +1,4 @@
-//! Keeps the documented accuracy equal to what the tests simulate.
+//! Keeps the tables and the marked values of the docs equal to what the tests compute.
 
 use std::fs;
 use std::sync::Mutex;
@@ -46,12 +46,66 @@ pub fn check_table(name: &str, lines: &[String]) {
     );
 }
 
-/// Asserts that each of `pages` has the text `claim`.
-pub fn assert_quoted(claim: &str, pages: &[&str]) {
-    for page in pages {
-        let guard = PAGE_LOCK.lock();
-        let text = read(page).split_whitespace().collect::<Vec<_>>().join(" ");
-        drop(guard);
-        assert!(text.contains(claim), "{page} should say `{claim}`");
+/// Compares the text between `<!-- value: NAME -->` and `<!-- /value -->` in `page` with `value`. With
+/// `LBSIM_UPDATE`, it replaces that text. `page` is relative to the root of the repository.
+///
+/// In Markdown, a line that starts with a comment ends the paragraph, so put a word before the marker. Do not
+/// mark a value on a page with excerpts of commands, because another test rewrites that page without the lock.
+pub fn check_value(page: &str, name: &str, value: &str) {
+    let guard = PAGE_LOCK.lock();
+    let text = read(page);
+    let Some(current) = replace_value(&text, name, value) else {
+        panic!("{page} must mark exactly one value as `{name}`");
+    };
+    if is_update() {
+        if current != text {
+            fs::write(format!("{ROOT}/{page}"), current).expect("a writable page");
+        }
+        return;
+    }
+    drop(guard);
+    assert!(
+        current == text,
+        "The value `{name}` in {page} is now `{value}`. Run `cargo xtask bless`."
+    );
+}
+
+/// Returns `text` with `value` at the place that is marked with `name`, or `None` unless there is exactly one.
+fn replace_value(text: &str, name: &str, value: &str) -> Option<String> {
+    let start = format!("<!-- value: {name} -->");
+    let end = "<!-- /value -->";
+    let (before, rest) = text.split_once(&start)?;
+    let (shown, after) = rest.split_once(end)?;
+    // Without its own end, a value would extend over the text up to the end of the next value.
+    if shown.contains("<!--") || after.contains(&start) {
+        return None;
+    }
+    Some([before, &start, value, end, after].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::replace_value;
+
+    fn mark(name: &str, value: &str) -> String {
+        format!("{name} has <!-- value: {name} -->{value}<!-- /value --> ms. ")
+    }
+
+    #[test]
+    fn a_value_counts_only_at_its_own_place() {
+        let page = mark("random", "95") + &mark("adaptive", "632");
+        assert_eq!(replace_value(&page, "random", "95"), Some(page.clone()));
+
+        let swapped = mark("random", "632") + &mark("adaptive", "632");
+        assert_eq!(replace_value(&page, "random", "632"), Some(swapped));
+    }
+
+    #[test]
+    fn a_missing_repeated_or_open_marker_is_refused() {
+        let repeated = mark("random", "1").repeat(2);
+        let open = format!("<!-- value: random -->1 {}", mark("adaptive", "2"));
+        for page in [mark("adaptive", "2"), repeated, open] {
+            assert_eq!(replace_value(&page, "random", "1"), None, "{page}");
+        }
     }
 }

@@ -9,7 +9,7 @@ use sim_core::metrics::columns::metric;
 use sim_core::params::RunParams;
 use toml::Table;
 
-use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted};
+use crate::accuracy_page::{SUMMARY, check_value};
 use crate::cell_files::{
     build_scenario, find_wrong_mark, is_named, read_cells, read_rows, tolerance,
 };
@@ -159,10 +159,10 @@ pub fn check_experiment(proxy: Option<&RealProxy>, experiment: &str) {
     let agreeing = recordings
         .iter()
         .filter(|recording| recording.otherwise.is_empty());
-    let claim = format!("{} of {} runs", agreeing.count(), recordings.len());
+    let total = format!("{} of {}", agreeing.count(), recordings.len());
     // A new row is measured before the docs can count it.
     if proxy.is_none() {
-        assert_quoted(&claim, &[RECORD, SUMMARY]);
+        check_value(SUMMARY, experiment, &total);
     }
 
     recordings.retain(|Recording { cell, test, .. }| {

@@ -145,14 +145,14 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
 }
 
 #[test]
-fn the_command_of_the_readme_works_on_a_tiny_grid() {
-    let readme = read("README.md");
+fn the_documented_command_works_on_a_tiny_grid() {
+    let page = read("docs/explanation/performance.md");
     let prefix = concat!(
         "$ cargo run --release -p ",
         env!("CARGO_PKG_NAME"),
         " -- scale "
     );
-    let mut lines = readme.lines();
+    let mut lines = page.lines();
     let options = lines.find_map(|line| line.strip_prefix(prefix)).unwrap();
 
     let out = tempfile::tempdir().unwrap();

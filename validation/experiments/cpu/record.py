@@ -1,6 +1,7 @@
 """Measures the CPU use of one HAProxy thread with requests, retries and health checks. Prints a row of measured.csv.
 
 Usage: python3 -m cpu.record CELL RUN. It needs `haproxy`, and `nginx` for the servers.
+The `server_` columns omit TCP checks, which HAProxy resets before the server accepts them.
 """
 
 import asyncio

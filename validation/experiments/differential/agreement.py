@@ -1,4 +1,4 @@
-"""The rule that decides whether lbsim agrees with a real proxy. We fixed it before we saw any result."""
+"""The rule that decides whether lbsim agrees with a real proxy."""
 
 import dataclasses
 import statistics
@@ -18,8 +18,8 @@ SLO_ERROR_RATE, SLO_SLOWDOWN = 0.01, 3
 EXPONENTIAL_TAIL = 4.6
 # lbsim gives a verdict if at least this share of its runs do.
 VERDICT_SHARE = 0.8
-# A scenario is close if the simulated medians are within this factor of the range of the real runs. We added this
-# stricter measure later, because the rule of agreement gives credit for a wide simulated range.
+# A scenario is close if the simulated medians are within this factor of the range of the real runs. This measure
+# is stricter, because the rule of agreement gives credit for a wide simulated range.
 CLOSE_FACTOR = 1.25
 
 

@@ -63,21 +63,6 @@ class Agreement(unittest.TestCase):
             self.assertEqual(len(compare([real], [GOOD], **marked).find_wrong_marks()), problems)
 
 
-class Documentation(unittest.TestCase):
-    def test_the_pages_quote_how_many_stored_scenarios_agree(self):
-        directory = Path(__file__).resolve().parent
-        accuracy = "docs/explanation/accuracy.md"
-        for file, claim, pages in [
-            ("fresh.toml", "in {} of {} ", ["README.md", accuracy]),
-            ("studied.toml", "in {} of another {} ", [accuracy]),
-        ]:
-            scenarios = read_scenarios(directory / file).values()
-            agreeing = sum(not scenario.otherwise for scenario in scenarios)
-            for page in pages:
-                words = (directory.parents[2] / page).read_text(encoding="utf-8").split()
-                self.assertIn(claim.format(agreeing, len(scenarios)), " ".join(words), page)
-
-
 class Recording(unittest.TestCase):
     def test_each_kind_of_lag_discards_a_run(self):
         self.assertFalse(is_lagging([0.025] * 200 + [0.25], 0.25, 0.25))

@@ -2,6 +2,7 @@
 
 A run takes up to 71 s. It needs `serf`, and the plan `loss` needs `iptables`.
 The time of an event is the moment at which this program reads the agent's log line.
+A metric that ends in `_unfinished` counts the members that an update had not reached in time.
 """
 
 import argparse

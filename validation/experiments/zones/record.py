@@ -2,6 +2,7 @@
 
 Usage: python3 -m zones.record CELL RUN, with a cell of scenario.toml. It needs `envoy`.
 Envoy finds the failed servers with active health checks. The servers count the requests.
+A `period` is a quarter of a slow start, or the time after it. Rows have no run number, so replace the cell's rows.
 """
 
 import asyncio

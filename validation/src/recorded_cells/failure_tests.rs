@@ -7,7 +7,7 @@ use sim_core::engine::simulation::{Options, simulate};
 
 use super::schedule::Schedule;
 use super::{Cell, RealProxy, scenario};
-use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table, simulates_all_runs};
+use crate::accuracy_page::{SUMMARY, check_table, check_value, simulates_all_runs};
 use crate::cell_files::{find_wrong_mark, read_cells, read_rows};
 
 /// The most runs with which a failure test is simulated. Some error rates depend on the timing of a
@@ -90,10 +90,10 @@ pub fn check_failure_tests(proxy: Option<&RealProxy>) {
     let file = read_cells("failure_tests/scenario.toml");
     let mut rows: Vec<FailureTest> = read_rows("failure_tests/measured.csv");
     let agreeing = rows.iter().filter(|row| row.otherwise.is_none()).count();
-    let claim = format!("{agreeing} of {} runs", rows.len());
+    let total = format!("{agreeing} of {}", rows.len());
     // A new row is measured before the docs can count it.
     if proxy.is_none() {
-        assert_quoted(&claim, &[RECORD, SUMMARY]);
+        check_value(SUMMARY, "failure_tests", &total);
     }
 
     if let Some(proxy) = proxy {

@@ -19,7 +19,7 @@ use sim_core::model::arrivals::TraceSource;
 
 use super::schedule::Schedule;
 use super::{Cell, RealProxy, scenario};
-use crate::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table, simulates_all_runs};
+use crate::accuracy_page::{SUMMARY, check_table, check_value, simulates_all_runs};
 use crate::cell_files::{read_cells, read_rows};
 
 /// The mean service time of the recorded runs.
@@ -180,11 +180,8 @@ fn check_documented_latencies(replays: &[Replay]) {
     check_table("steady", &lines);
 
     if simulates_all_runs() {
-        let all = replays.len();
-        let claim = format!("within {LISTED_DEVIATION_PERCENT}% in {close} of {all} cases");
-        assert_quoted(&claim, &[RECORD]);
-        let claim = format!("{claim}, and at most {largest_percent:.1}% off");
-        assert_quoted(&claim, &[SUMMARY]);
+        check_value(SUMMARY, "steady", &format!("{close} of {}", replays.len()));
+        check_value(SUMMARY, "steady-worst", &format!("{largest_percent:.1}%"));
     }
 }
 
@@ -205,7 +202,7 @@ pub fn check_failure_counts(proxy: Option<&RealProxy>) {
     let file = "latency_and_failures/failures.csv";
     let replays = replay_cells(proxy, file, &metrics);
     if simulates_all_runs() && proxy.is_none() {
-        assert_quoted(&format!("all {} cases", replays.len()), &[RECORD, SUMMARY]);
+        check_value(SUMMARY, "detection", &replays.len().to_string());
     }
 
     let mut mismatches = Vec::new();

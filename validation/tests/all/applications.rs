@@ -2,7 +2,7 @@
 //! `RESULTS.md`. Each scenario was fitted to the log of the normal traffic only.
 
 use lbsim_report::format::number::percentage;
-use lbsim_validation::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
+use lbsim_validation::accuracy_page::{RECORD, SUMMARY, check_table, check_value};
 use lbsim_validation::cell_files::{build_scenario, locate, read_cells, read_rows};
 use rayon::prelude::*;
 use serde::Deserialize;
@@ -166,7 +166,6 @@ fn the_record_has_the_forecasts_for_real_application_servers() {
         .map(|name| forecast_fleet(&file, name, &rows))
         .collect();
     check_table("applications", &format_tables(&fleets));
-    assert_quoted(&format!("{} fleets of gunicorn", fleets.len()), &[RECORD]);
 
     let mut missed = Vec::new();
     for fleet in fleets.iter().filter(|fleet| !fleet.has_shared_lock) {
@@ -186,6 +185,5 @@ fn the_record_has_the_forecasts_for_real_application_servers() {
         let capacity_per_s = build_scenario(&file, fleet.name, "x1").capacity_per_s();
         excesses.push(percentage(capacity_per_s / saturated.per_s - 1.0));
     }
-    let claim = format!("capacity is {} too high", excesses.join(" and "));
-    assert_quoted(&claim, &[RECORD, SUMMARY]);
+    check_value(SUMMARY, "shared-lock", &excesses.join(" and "));
 }

@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 
 use lbsim_report::format::number::{count, percentage};
-use lbsim_validation::accuracy_page::{RECORD, assert_quoted, check_table, simulates_all_runs};
+use lbsim_validation::accuracy_page::{check_table, simulates_all_runs};
 use lbsim_validation::cell_files::read_rows;
 use rayon::prelude::*;
 use serde::Deserialize;
@@ -54,7 +54,7 @@ const BYTES_RATIOS: RangeInclusive<f64> = 1.0 / 2.9..=1.0 / 1.9;
 /// timeout that is too short causes them in every run.
 const MAX_FALSE_FAILURES: f64 = 1.0;
 
-/// One run of a real cluster. `experiments/README.md` describes the columns.
+/// One run of a real cluster. The recorder describes the columns.
 #[derive(Deserialize)]
 struct Recording {
     members: u32,
@@ -233,18 +233,6 @@ fn format_table(comparisons: &[Comparison]) -> Vec<String> {
     lines
 }
 
-/// Returns the largest differences, as `RESULTS.md` states them.
-fn format_summary(comparisons: &[Comparison]) -> String {
-    let largest = |ratio: fn(&Comparison) -> f64| comparisons.iter().map(ratio).fold(0.0, f64::max);
-    format!(
-        "In lbsim, an update takes up to {} longer to reach all members, and detection takes up \
-         to {} longer at 50% loss. chitchat sends up to {:.1} times as many bytes.",
-        percentage(largest(|row| row.median_ms.ratio()) - 1.0),
-        percentage(largest(|row| row.detection_ms.ratio()) - 1.0),
-        largest(|row| row.bytes_per_s.ratio().recip()),
-    )
-}
-
 #[test]
 fn gossip_matches_real_chitchat() {
     let mut recordings: Vec<Recording> = read_rows("chitchat/measured.csv");
@@ -258,7 +246,4 @@ fn gossip_matches_real_chitchat() {
         .collect();
     comparisons.iter().for_each(assert_within_bounds);
     check_table("chitchat", &format_table(&comparisons));
-    if simulates_all_runs() {
-        assert_quoted(&format_summary(&comparisons), &[RECORD]);
-    }
 }

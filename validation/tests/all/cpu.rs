@@ -1,7 +1,7 @@
 //! Compares `peak_balancer_cores` with the recorded CPU use of HAProxy. The cost of a request comes from
 //! the cell `plain`, so the other cells are predictions.
 
-use lbsim_validation::accuracy_page::{SUMMARY, assert_quoted, check_table};
+use lbsim_validation::accuracy_page::{SUMMARY, check_table, check_value};
 use lbsim_validation::cell_files::{read_cells, read_rows};
 use lbsim_validation::recorded_cells::parse_scenario;
 use serde::Deserialize;
@@ -68,8 +68,8 @@ fn the_docs_report_the_error_of_the_computed_cores() {
         ));
 
         let direction = if computed > real { "high" } else { "low" };
-        let claim = format!("{:.0}% too {direction}", error_percent.abs());
-        assert_quoted(&claim, &[SUMMARY]);
+        let error = format!("{:.0}% too {direction}", error_percent.abs());
+        check_value(SUMMARY, &format!("cpu-{}", row.cell), &error);
     }
     check_table("cpu", &lines);
 }

@@ -19,7 +19,8 @@ const REPLICATIONS: u32 = 20;
 /// under 1% of the comparisons.
 const MAX_STANDARD_ERRORS: f64 = 3.0;
 
-/// A TOML file. `experiments/README.md` describes its keys.
+/// A TOML file: the `header` and the `rows` of a table in `RESULTS.md`, the `metrics` to compare, and the
+/// `scenario` of lbsim.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TableFile {
@@ -33,10 +34,15 @@ struct TableFile {
 #[serde(deny_unknown_fields)]
 struct Row {
     title: String,
+    /// The cells whose real runs are averaged.
     cells: Vec<String>,
+    /// Replaces the file's list.
     metrics: Option<Vec<String>>,
+    /// Overrides of the scenario.
     lbsim: Value,
+    /// Why the simulation is known to differ.
     otherwise: Option<String>,
+    /// Whether the row is simulated also without `LBSIM_COMPLETE`.
     #[serde(default)]
     always: bool,
 }

@@ -4,9 +4,7 @@
 //! check simulates more than the [`SHOWN_TESTS`].
 
 use lbsim_report::format::number::percentage;
-use lbsim_validation::accuracy_page::{
-    RECORD, SUMMARY, assert_quoted, check_table, simulates_all_runs,
-};
+use lbsim_validation::accuracy_page::{SUMMARY, check_table, check_value, simulates_all_runs};
 use lbsim_validation::cell_files::{
     ABSOLUTE_TOLERANCE, build_scenario, read_cells, read_rows, tolerance,
 };
@@ -146,14 +144,6 @@ fn error_rates_match_real_proxies() {
     }
     check_table("proxies", &format_summary(&runs));
     let counts = count(runs.iter());
-    let claim = format!(
-        "{} of {} runs agree ({} of the {} with errors)",
-        counts.agreeing, counts.runs, counts.agreeing_with_errors, counts.with_errors
-    );
-    assert_quoted(&claim, &[RECORD]);
-    let claim = format!(
-        "agrees in {} of {} runs",
-        counts.agreeing_with_errors, counts.with_errors
-    );
-    assert_quoted(&claim, &[SUMMARY]);
+    let total = format!("{} of {}", counts.agreeing_with_errors, counts.with_errors);
+    check_value(SUMMARY, "proxies", &total);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lbsim_validation::accuracy_page::{SUMMARY, assert_quoted, check_table, simulates_all_runs};
+use lbsim_validation::accuracy_page::{SUMMARY, check_table, check_value, simulates_all_runs};
 use lbsim_validation::cell_files::{find_wrong_mark, read_cells, read_rows};
 use lbsim_validation::recorded_cells::parse_scenario;
 use rayon::prelude::*;
@@ -318,8 +318,7 @@ fn shares_of_zones_and_priorities_match_real_envoy() {
     if simulates_all_runs() {
         let agreeing = cells.len() - differing.len();
         let all = cells.len();
-        let claim = format!("{agreeing} of {all} configurations");
-        assert_quoted(&claim, &[SUMMARY]);
+        check_value(SUMMARY, "zones", &format!("{agreeing} of {all}"));
     }
 
     let header = [

@@ -1,7 +1,6 @@
 //! Forecasts the real runs of busy fleets from their logs, and checks the documented errors of these forecasts.
 
-use lbsim_report::format::number::count;
-use lbsim_validation::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
+use lbsim_validation::accuracy_page::{SUMMARY, check_table, check_value};
 use lbsim_validation::cell_files::{locate, read_cells, read_rows};
 use rayon::prelude::*;
 use serde::Deserialize;
@@ -17,7 +16,7 @@ const AMPLE_WORKERS: i64 = 10_000;
 /// The warnings about the logged times.
 const LOG_WARNINGS: [&str; 3] = ["differs_from_log", "slowdown", "logged_times"];
 
-/// The fleet that ran for ten minutes, and whose log is the README's example.
+/// The fleet that ran for ten minutes.
 const LONG_FLEET: &str = "ten-minutes";
 
 /// A row of `measured.csv`.
@@ -136,18 +135,7 @@ fn forecasts_from_busy_logs_are_as_accurate_as_documented() {
     }
     check_table("busy", &lines);
 
-    let percent = 100.0 * TOLERANCE;
-    let claim = format!("within {percent:.0}% in {agreeing} of {} runs", runs.len());
-    assert_quoted(&claim, &[RECORD, SUMMARY]);
-
-    let is_in_readme = |real: &RealRun| real.fleet == LONG_FLEET && real.servers == 5;
-    let index = runs.iter().position(is_in_readme).expect("a run");
-    let [forecast, real] = [forecasts[index].p99_ms, runs[index].p99_ms].map(count);
-    let claim = format!("a p99 of {forecast} ms, and five real servers gave {real} ms");
-    assert!(
-        include_str!("../../../../README.md").contains(&claim),
-        "{claim}"
-    );
+    check_value(SUMMARY, "busy", &format!("{agreeing} of {}", runs.len()));
 }
 
 /// Replays one `minute` of the log of [`LONG_FLEET`] with the servers of `real`, and returns the ends of the
@@ -172,18 +160,12 @@ fn the_interval_of_one_minute_covers_the_whole_run_as_often_as_documented() {
     let mut runs: Vec<RealRun> = read_rows("applications/busy/measured.csv");
     runs.retain(|real| real.fleet == LONG_FLEET);
 
-    let mut covered = Vec::new();
     for real in &runs {
         let minutes = (0..10)
             .into_par_iter()
             .map(|minute| replay_minute(real, minute));
         let covers = |[low, high]: &[f64; 2]| (*low..=*high).contains(&real.p99_ms);
-        covered.push(minutes.filter(covers).count());
+        let covered = format!("{} of 10", minutes.filter(covers).count());
+        check_value(SUMMARY, &format!("minutes-{}", real.phase), &covered);
     }
-
-    let claim = format!(
-        "in {} of 10 minutes, and with one more server in {} of 10",
-        covered[0], covered[1]
-    );
-    assert_quoted(&claim, &[SUMMARY]);
 }

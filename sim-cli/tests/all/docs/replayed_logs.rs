@@ -1,7 +1,7 @@
 //! Replays the logs of real application servers with `--trace`, as a user would, and checks the
 //! documented errors of these forecasts.
 
-use lbsim_validation::accuracy_page::{RECORD, SUMMARY, assert_quoted, check_table};
+use lbsim_validation::accuracy_page::{SUMMARY, check_table, check_value};
 use lbsim_validation::cell_files::{locate, read_cells, read_rows};
 use rayon::prelude::*;
 use serde::Deserialize;
@@ -118,18 +118,14 @@ fn faster_replays_are_as_accurate_as_documented() {
 
     let mut largest_shortfall = 0.0_f64;
     for shortfall in forecasts.iter().flatten().map(Forecast::shortfall) {
-        assert!(shortfall >= -TOLERANCE, "the pages call every miss too low");
+        assert!(shortfall >= -TOLERANCE, "the page calls every miss too low");
         largest_shortfall = largest_shortfall.max(shortfall);
     }
 
-    let pages = [RECORD, SUMMARY];
-    let percent = 100.0 * TOLERANCE;
-    let claim = format!(
-        "within {percent:.0}% for {agreeing} of {} fleets",
-        fleets.len()
-    );
-    assert_quoted(&claim, &pages);
-    assert_quoted(&format!("up to {:.0}%", 100.0 * largest_shortfall), &pages);
+    let total = format!("{agreeing} of {}", fleets.len());
+    check_value(SUMMARY, "replays", &total);
+    let worst = format!("{:.0}%", 100.0 * largest_shortfall);
+    check_value(SUMMARY, "replays-worst", &worst);
 }
 
 #[test]
@@ -141,6 +137,6 @@ fn the_log_of_busy_servers_overstates_the_p99_as_documented() {
         .expect("a fleet");
     let [_, p99] = replay(cpu_bound, "--policy haproxy_roundrobin --concurrency 1");
 
-    let claim = format!("{:.0} times the real p99", p99.simulated_ms / p99.real_ms);
-    assert_quoted(&claim, &[RECORD, SUMMARY]);
+    let factor = format!("{:.0}", p99.simulated_ms / p99.real_ms);
+    check_value(SUMMARY, "cpu-bound", &factor);
 }

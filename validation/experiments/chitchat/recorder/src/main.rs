@@ -5,7 +5,9 @@
 //! operating system, so no two recordings are equal.
 //!
 //! A run has three phases: the members join, they gossip undisturbed, and a tenth of them stop.
-//! `validation/experiments/README.md` describes the columns.
+//! The `updates` are the values that the members set in the second phase, and `convergence_ms_*` is the time
+//! until all members hold such a value or a newer one. `peer_bytes_per_s` includes headers and lost packets.
+//! `detection_ms_mean` is the mean over all pairs of a running and a stopped member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
