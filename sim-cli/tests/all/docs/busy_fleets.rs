@@ -1,5 +1,6 @@
 //! Forecasts the real runs of busy fleets from their logs, and checks the documented errors of these forecasts.
 
+use lbsim_report::format::number::count;
 use lbsim_validation::accuracy_page::{SUMMARY, check_table, check_value};
 use lbsim_validation::cell_files::{locate, read_cells, read_rows};
 use rayon::prelude::*;
@@ -16,7 +17,7 @@ const AMPLE_WORKERS: i64 = 10_000;
 /// The warnings about the logged times.
 const LOG_WARNINGS: [&str; 3] = ["differs_from_log", "slowdown", "logged_times"];
 
-/// The fleet that ran for ten minutes.
+/// The fleet that ran for ten minutes, and whose log is the example of `logs.md`.
 const LONG_FLEET: &str = "ten-minutes";
 
 /// A row of `measured.csv`.
@@ -136,6 +137,16 @@ fn forecasts_from_busy_logs_are_as_accurate_as_documented() {
     check_table("busy", &lines);
 
     check_value(SUMMARY, "busy", &format!("{agreeing} of {}", runs.len()));
+
+    // The guide has excerpts, so it cannot have marked values. Its forecast must come before the real value.
+    let is_in_guide = |real: &RealRun| real.fleet == LONG_FLEET && real.servers == 5;
+    let index = runs.iter().position(is_in_guide).expect("a run");
+    let [forecast, real] = [forecasts[index].p99_ms, runs[index].p99_ms].map(count);
+    let guide = include_str!("../../../../docs/guides/logs.md");
+    let (_, rest) = guide
+        .split_once(&format!(" {forecast} ms"))
+        .expect(&forecast);
+    assert!(rest.contains(&format!(" {real} ms")), "{real}");
 }
 
 /// Replays one `minute` of the log of [`LONG_FLEET`] with the servers of `real`, and returns the ends of the
