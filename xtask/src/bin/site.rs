@@ -19,16 +19,14 @@ const TARGET: &str = "wasm32-wasip1";
 const XZ_PACKAGE: &str = "xz-decompress@0.2.3";
 /// Directories whose Markdown files and notebooks become pages. Their subdirectories are not
 /// searched, except for those of [`DOCS`].
-const PAGE_DIRECTORIES: [&str; 12] = [
+const PAGE_DIRECTORIES: [&str; 10] = [
     "",
     DOCS,
     "crates/lbsim-adaptive",
     "data",
-    "data/results",
     "data/scalability",
     "notebooks",
     "validation",
-    "validation/experiments",
     "validation/experiments/applications",
     "validation/experiments/differential",
     "validation/theory",
