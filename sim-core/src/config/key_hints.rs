@@ -7,7 +7,7 @@ use crate::settings::suggest::did_you_mean_one_of;
 use crate::util::format::unique;
 
 /// Keys that users try in a `[[faults]]` table, each as the end of its path, with what to write instead.
-const FAULT_HINTS: [(&str, &str); 10] = [
+const FAULT_HINTS: [(&str, &str); 7] = [
     (".duration", "the duration of a fault is `for`"),
     (
         ".hang",
@@ -30,18 +30,9 @@ const FAULT_HINTS: [(&str, &str); 10] = [
         "use the fault `network`, as in network = { servers = 1, traffic = \"heartbeats\", delay = \"1s\" }",
     ),
     (
-        ".network.a",
-        "select the first side with `balancers` or `servers`; without `remote`, it is cut off from everything",
-    ),
-    (
-        ".network.b",
-        "select the second side with `remote.balancers` or `remote.servers`",
-    ),
-    (
         ".network.loss",
         "`share` is the share that is lost; to delay messages too, add a second fault",
     ),
-    (".network.by", "the extra delay is `delay`"),
 ];
 
 /// Adds advice to the errors for unknown keys. `keys` is the reference of all keys.
