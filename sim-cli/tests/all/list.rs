@@ -20,7 +20,7 @@ fn every_topic_is_versioned_json_and_fits_a_terminal() {
         .map(|topic| topic["name"].as_str().expect("a name"));
     for name in names.filter(|name| *name != "schema") {
         let document = json(name);
-        assert_eq!(document["schema_version"], 1, "{name}");
+        assert_eq!(document["schema_version"], 2, "{name}");
         assert!(document[name.replace('-', "_")][0].is_object(), "{name}");
         for line in lbsim(ROOT, &format!("list {name} --all")).1.lines() {
             assert!(line.chars().count() <= MAX_WIDTH, "{name}: {line}");

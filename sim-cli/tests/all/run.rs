@@ -63,7 +63,7 @@ fn errors_are_json_with_the_json_flag() {
         ] {
             let (code, stdout, _) = sandbox.lbsim(&format!("{command} {arguments} --json"));
             let object: Value = serde_json::from_str(&stdout).expect("one JSON object");
-            assert_eq!((code, &object["schema_version"]), (2, &1.into()));
+            assert_eq!((code, &object["schema_version"]), (2, &2.into()));
             assert!(object["errors"][0]["text"].is_string(), "{object}");
         }
     }
@@ -78,7 +78,7 @@ fn json_is_one_object() {
         (&object["name"], &object["points"][0]["seed"]),
         (&"small".into(), &9.into())
     );
-    assert_eq!(object["schema_version"], 1);
+    assert_eq!(object["schema_version"], 2);
     assert_eq!(object["points"][0]["replications"], 3);
     let p99 = &object["points"][0]["metrics"]["latency_ms_p99"];
     assert!(p99["ci_low"].as_f64() < p99["mean"].as_f64());

@@ -97,7 +97,7 @@ fn the_summary_shows_results_and_their_location() {
         (&object["runs"], &object["failed"]),
         (&18.into(), &0.into())
     );
-    assert_eq!(object["schema_version"], 1);
+    assert_eq!(object["schema_version"], 2);
     let point = &object["points"][5];
     assert_eq!(point["axes"]["heartbeat.interval"], "20ms");
     assert!(

@@ -57,7 +57,7 @@ fn finished_cases_are_not_measured_again() {
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!(
         (&json["schema_version"], &json["passed"]),
-        (&1.into(), &true.into())
+        (&2.into(), &true.into())
     );
     assert_eq!(json["checks"][0]["verdict"], "pass");
 }

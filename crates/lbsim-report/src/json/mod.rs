@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// The value of `schema_version` in every JSON document. The version increases when a field is
 /// removed or changes its meaning, but not when a field is added.
-pub const SCHEMA_VERSION: u32 = 1;
+pub const SCHEMA_VERSION: u32 = 2;
 
 /// Converts `document`, which must serialize as an object, to JSON and adds `schema_version`.
 pub fn versioned(document: &impl Serialize) -> Value {
