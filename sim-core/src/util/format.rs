@@ -1,6 +1,7 @@
 //! Formatting of counts, lists, durations and names for messages.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use super::time::{Nanos, describe_duration};
@@ -81,7 +82,7 @@ pub fn unique<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
 /// same in PowerShell.
 pub fn shell_quote(argument: &str) -> String {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || "_-.,:/=%+@".contains(c);
-    if argument.chars().all(is_safe) {
+    if !argument.is_empty() && argument.chars().all(is_safe) {
         return argument.to_owned();
     }
     // PowerShell cannot read the POSIX escape of a single quote.
@@ -89,6 +90,16 @@ pub fn shell_quote(argument: &str) -> String {
         return format!("\"{argument}\"");
     }
     format!("'{}'", argument.replace('\'', "'\\''"))
+}
+
+/// Formats a path as one argument of a command, like [`shell_quote`]. A path that would look like an option
+/// gets the prefix `./`, but `-` still means standard input.
+pub fn shell_quote_path(path: impl AsRef<Path>) -> String {
+    let text = path.as_ref().to_string_lossy();
+    if text.starts_with('-') && text != "-" {
+        return shell_quote(&format!("./{text}"));
+    }
+    shell_quote(&text)
 }
 
 #[cfg(test)]
@@ -99,11 +110,24 @@ mod tests {
     fn an_argument_gets_double_quotes_only_if_a_shell_expands_nothing_in_them() {
         for (argument, expected) in [
             ("a=1,2", "a=1,2"),
+            ("", "''"),
             ("crash(at=1s)", "'crash(at=1s)'"),
             ("a={b='1s'}", r#""a={b='1s'}""#),
             ("it's $HOME", r"'it'\''s $HOME'"),
         ] {
             assert_eq!(shell_quote(argument), expected);
+        }
+    }
+
+    #[test]
+    fn a_path_is_one_word_and_no_option() {
+        for (path, expected) in [
+            ("a/-x.toml", "a/-x.toml"),
+            ("-x.toml", "./-x.toml"),
+            ("--my results", "'./--my results'"),
+            ("-", "-"),
+        ] {
+            assert_eq!(shell_quote_path(path), expected);
         }
     }
 }

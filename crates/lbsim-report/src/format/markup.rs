@@ -13,8 +13,23 @@ const CLASSES: [(Style, &str); 4] = [
     (style::HEADING, "strong"),
 ];
 
-/// Escapes text for use in an HTML element or a double-quoted attribute.
+/// Escapes text for use in an element or a double-quoted attribute of HTML or SVG. A character that
+/// XML forbids, such as a control character, becomes U+FFFD.
 pub fn escape(text: &str) -> String {
+    replace_forbidden(&escape_delimiters(text))
+}
+
+/// XML cannot hold these characters even as references such as `&#27;`.
+fn replace_forbidden(text: &str) -> String {
+    let is_forbidden = |c: char| match c {
+        '\t' | '\n' | '\r' => false,
+        '\u{fffe}' | '\u{ffff}' => true,
+        _ => c.is_control(),
+    };
+    text.replace(is_forbidden, "\u{fffd}")
+}
+
+fn escape_delimiters(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('>', "&gt;")
@@ -24,11 +39,11 @@ pub fn escape(text: &str) -> String {
 /// Converts styled terminal text to HTML. Text in backticks becomes a `code` element. The styles
 /// for a pass, a warning, a failure and a heading become CSS classes, and other styles are removed.
 pub fn to_html(text: &str) -> String {
-    let mut html = escape(text);
+    let mut html = escape_delimiters(text);
     for (terminal_style, class) in CLASSES {
         html = replace_style(&html, terminal_style, class);
     }
-    replace_backticks(&style::plain(&html))
+    replace_backticks(&replace_forbidden(&style::plain(&html)))
 }
 
 /// Replaces the escape codes of `style` with `b` elements of the CSS `class`.
@@ -74,6 +89,18 @@ mod tests {
         let text = format!("{} `<a>` {}", style::fail("missed"), style::dim("\"&"));
         let expected = "<b class=\"fail\">missed</b> <code>&lt;a&gt;</code> &quot;&amp;";
         assert_eq!(to_html(&text), expected);
+    }
+
+    #[test]
+    fn no_character_that_xml_forbids_is_left() {
+        for c in [
+            '\0', '\u{b}', '\u{c}', '\u{1b}', '\u{7f}', '\u{9b}', '\u{ffff}',
+        ] {
+            let text = format!("a{c}");
+            assert_eq!(escape(&text), "a\u{fffd}");
+            assert!(!to_html(&text).contains(c), "{c:?}");
+        }
+        assert_eq!(escape("a\tb\n"), "a\tb\n");
     }
 
     #[test]

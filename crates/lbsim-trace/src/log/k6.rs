@@ -4,7 +4,7 @@ use std::path::Path;
 
 use sim_core::UserError;
 use sim_core::model::trace::TRACE_KEY;
-use sim_core::util::format::shell_quote;
+use sim_core::util::format::shell_quote_path;
 
 use super::{Column, Syntax};
 
@@ -39,7 +39,7 @@ pub fn refuse_several_metrics(
 
     let is_compressed = Path::new(file).extension() == Some("gz".as_ref());
     let grep = if is_compressed { "zgrep" } else { "grep" };
-    let file = shell_quote(file);
+    let file = shell_quote_path(file);
     let (command, value_field) = if syntax.is_json() {
         // The line that declares the metric is no `Point`.
         let filter = format!(r#"{grep} '"{prefix}_duration"' {file} | grep '"Point"'"#);
