@@ -5,6 +5,7 @@ use sim_core::util::format::unique;
 
 use super::float_cell;
 use super::names::column_name;
+use super::writer::is_number;
 use crate::results::Results;
 use crate::study::FAULTS;
 use crate::sweep::changes::TRAFFIC;
@@ -24,13 +25,16 @@ pub(super) struct AxisColumn {
     /// The option of the swept key, or else the key with its dots, and any suffix such as `_ms`.
     pub name: String,
     pub cells: Vec<String>,
+    /// Whether the cells are text, and neither numbers nor booleans.
+    is_text: bool,
 }
 
 impl Axes {
     /// Builds the columns for the swept `keys`. For each point, `points` yields its value of each
-    /// key, and its scenario.
+    /// key, and its scenario. The values of `text_keys` stay text even if they look like numbers.
     pub fn new<'a>(
         keys: &[String],
+        text_keys: &[String],
         points: impl Iterator<Item = (&'a [String], &'a Scenario)>,
     ) -> Self {
         let (values, scenarios): (Vec<_>, Vec<_>) = points.unzip();
@@ -48,12 +52,12 @@ impl Axes {
             let is_taken = |option: &&str| {
                 options[..index].contains(&Some(option)) || keys.iter().any(|key| key == option)
             };
-            let texts = texts_of(index);
-            all_columns.extend(match options[index].filter(|option| !is_taken(option)) {
-                Some(option) => columns(option, &texts),
-                None if TAKEN_NAMES.contains(&&**key) => columns(&format!("{key}_text"), &texts),
-                None => columns(key, &texts),
-            });
+            let name = match options[index].filter(|option| !is_taken(option)) {
+                Some(option) => option,
+                None if TAKEN_NAMES.contains(&&**key) => &format!("{key}_text"),
+                None => key,
+            };
+            all_columns.extend(columns(name, &texts_of(index), text_keys.contains(key)));
         }
         Self {
             columns: all_columns,
@@ -65,6 +69,7 @@ impl Axes {
         let points = results.points.iter();
         Self::new(
             &results.axes,
+            &results.text_axes,
             points.map(|point| (&point.axis_values[..], &*point.scenario)),
         )
     }
@@ -72,6 +77,13 @@ impl Axes {
     /// Returns the names that the columns have in a CSV file.
     pub fn headers(&self) -> Vec<String> {
         self.columns.iter().map(AxisColumn::header).collect()
+    }
+
+    /// Returns those of [`Self::headers`] whose columns hold text. A reader of a CSV file cannot tell, because
+    /// a text may look like a number or like a missing value.
+    pub fn text_headers(&self) -> Vec<String> {
+        let text_columns = self.columns.iter().filter(|column| column.is_text);
+        text_columns.map(AxisColumn::header).collect()
     }
 }
 
@@ -128,9 +140,13 @@ fn find_option(key: &str, texts: &[&str], scenarios: &[&Scenario]) -> Option<&'s
 /// example, `500us` is `0.5` in `KEY_ms`.
 ///
 /// If only some values are plain numbers, the other values move to `KEY_text`, so that each column
-/// has one type.
-fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
-    let mut columns = split_by_type(key, texts);
+/// has one type. If `is_text` is set, no value counts as a plain number.
+fn columns(key: &str, texts: &[&str], is_text: bool) -> Vec<AxisColumn> {
+    let mut columns = if is_text {
+        vec![build_text_column(key.to_owned(), texts, str::to_owned)]
+    } else {
+        split_by_type(key, texts)
+    };
 
     let quantities = texts.iter().filter_map(|text| quantity(text));
     for unit in unique(quantities.map(|(unit, _)| unit)) {
@@ -145,11 +161,14 @@ fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
 
 /// Returns the column `KEY`, and also `KEY_text` if `texts` mixes plain numbers with other values.
 fn split_by_type(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
-    let is_number = |text: &str| text.parse().is_ok_and(f64::is_finite);
+    if texts.iter().all(|text| text.parse::<bool>().is_ok()) {
+        return vec![build_column(key.to_owned(), texts, str::to_owned)];
+    }
+
     let mut numbers = texts.to_vec();
     numbers.retain(|text| is_number(text));
     if numbers.is_empty() {
-        return vec![build_column(key.to_owned(), texts, str::to_owned)];
+        return vec![build_text_column(key.to_owned(), texts, str::to_owned)];
     }
 
     // If any number has a fraction, all get a decimal point, so that readers infer the right type.
@@ -165,7 +184,7 @@ fn split_by_type(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
 
     if numbers.len() < texts.len() {
         let text_cell = |text: &str| if is_number(text) { "" } else { text }.to_owned();
-        columns.push(build_column(format!("{key}_text"), texts, text_cell));
+        columns.push(build_text_column(format!("{key}_text"), texts, text_cell));
     }
     columns
 }
@@ -174,6 +193,14 @@ fn build_column(name: String, texts: &[&str], cell: impl Fn(&str) -> String) -> 
     AxisColumn {
         name,
         cells: texts.iter().copied().map(cell).collect(),
+        is_text: false,
+    }
+}
+
+fn build_text_column(name: String, texts: &[&str], cell: impl Fn(&str) -> String) -> AxisColumn {
+    AxisColumn {
+        is_text: true,
+        ..build_column(name, texts, cell)
     }
 }
 
@@ -208,13 +235,36 @@ mod tests {
             ("1x,1.5x", "a=1x,1.5x a_factor=1.0,1.5"),
             ("50%,6/s", "a=50%,6/s a_percent=50.0, a_per_s=,6.0"),
         ] {
-            let columns = columns("a", &values.split(',').collect::<Vec<_>>());
+            let columns = columns("a", &values.split(',').collect::<Vec<_>>(), false);
             let format =
                 |column: &AxisColumn| format!("{}={}", column.name, column.cells.join(","));
             assert_eq!(
                 columns.iter().map(format).collect::<Vec<_>>().join(" "),
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn text_stays_as_it_was_typed_even_if_it_looks_like_another_type() {
+        for texts in [["3.1", "3.10"], ["1", "new"], ["true", "false"]] {
+            let [column] = &columns("a", &texts, true)[..] else {
+                panic!("{texts:?} need one column");
+            };
+            assert_eq!(column.cells, texts);
+            assert!(column.is_text);
+        }
+    }
+
+    #[test]
+    fn numbers_and_booleans_are_no_text() {
+        for (texts, expected) in [
+            (["1", "off"], &["a_text"][..]),
+            (["1s", "2s"], &["a"]),
+            (["true", "false"], &[]),
+        ] {
+            let columns = columns("a", &texts, false);
+            assert_eq!(Axes { columns }.text_headers(), expected, "{texts:?}");
         }
     }
 }

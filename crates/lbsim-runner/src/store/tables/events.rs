@@ -57,5 +57,5 @@ pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
             }
         }
     }
-    table.csv.flush()
+    table.finish()
 }

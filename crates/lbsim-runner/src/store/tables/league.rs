@@ -1,16 +1,16 @@
 //! Writes the CSV files of `lbsim sweep fleets`, which ranks policies on generated fleets.
 //! `docs/guides/fleets.md` describes the files.
 
-use std::io::{self, Write};
+use std::io;
 
 use lbsim_fleets::VERSION;
 use lbsim_fleets::league::League;
 use lbsim_fleets::score::Comparison;
 
 use super::WriteFile;
+use super::writer::CsvWriter;
 
-type Writer<'w> = csv::Writer<&'w mut dyn Write>;
-type WriteRows = fn(&League, &mut Writer<'_>) -> io::Result<()>;
+type WriteRows = fn(&League, &mut CsvWriter<'_>) -> io::Result<()>;
 
 /// Returns the name of each CSV file and the function that writes it.
 pub(super) fn files() -> [(&'static str, WriteFile); 3] {
@@ -21,9 +21,9 @@ pub(super) fn files() -> [(&'static str, WriteFile); 3] {
     ];
     files.map(|(name, write_rows)| {
         let write: WriteFile = Box::new(move |results, out| {
-            let mut csv = csv::Writer::from_writer(out);
+            let mut csv = CsvWriter::new(out);
             write_rows(&results.league().unwrap_or_default(), &mut csv)?;
-            csv.flush()
+            csv.finish()
         });
         (name, write)
     })
@@ -33,7 +33,7 @@ fn ratio_cell(ratio: Option<f64>) -> String {
     ratio.map_or_else(String::new, |ratio| format!("{ratio:.3}"))
 }
 
-fn write_standings(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
+fn write_standings(league: &League, csv: &mut CsvWriter<'_>) -> io::Result<()> {
     csv.write_record([
         "policy",
         "suite_version",
@@ -62,7 +62,7 @@ fn write_standings(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
 }
 
 /// Writes one row per fleet and policy: the policy's score, and how it compares with the others.
-fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
+fn write_scores(league: &League, csv: &mut CsvWriter<'_>) -> io::Result<()> {
     csv.write_record([
         "fleet",
         "policy",
@@ -96,7 +96,7 @@ fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
     Ok(())
 }
 
-fn write_properties(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
+fn write_properties(league: &League, csv: &mut CsvWriter<'_>) -> io::Result<()> {
     for (row, &seed) in league.fleets.keys().enumerate() {
         let mut cells = vec![("fleet".to_owned(), seed.to_string())];
         cells.extend(lbsim_fleets::generate(seed).properties.to_pairs());

@@ -9,8 +9,10 @@ pub mod cost;
 pub mod events;
 mod league;
 pub mod names;
+mod writer;
 
 use std::io::{self, Write};
+use std::iter::once;
 use std::time::Duration;
 
 use hdrhistogram::serialization::V2DeflateSerializer;
@@ -34,6 +36,7 @@ use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 pub use self::axes::Axes;
 use self::names::column_name;
+use self::writer::CsvWriter;
 use crate::results::Results;
 use crate::results::censor::{Censor, can_be_censored};
 
@@ -174,7 +177,7 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
 /// A CSV table in which each row starts with the number of a point, followed by that point's value
 /// for each key that the sweep varies.
 pub struct Table<'w> {
-    csv: csv::Writer<&'w mut dyn Write>,
+    csv: CsvWriter<'w>,
     /// The columns that follow the number of the point, in the order of the file.
     columns: Vec<Source>,
     /// The number of cells that the caller passes for each row.
@@ -246,7 +249,7 @@ impl<'w> Table<'w> {
             }
         }
 
-        let mut csv = csv::Writer::from_writer(out);
+        let mut csv = CsvWriter::new(out);
         csv.write_record(header)?;
         Ok(Self {
             csv,
@@ -262,20 +265,20 @@ impl<'w> Table<'w> {
     /// Fails if the row cannot be written.
     pub fn write_row(&mut self, point: usize, cells: &[String]) -> io::Result<()> {
         assert_eq!(cells.len(), self.cell_count, "one cell per name");
-        self.csv.write_field(point.to_string())?;
+        let number = point.to_string();
         let ordered = self.columns.iter().map(|source| match source {
             Source::Axis(values) => &values[point],
             Source::Cell(index) => &cells[*index],
         });
-        Ok(self.csv.write_record(ordered)?)
+        self.csv.write_record(once(&number).chain(ordered))
     }
 
     /// Writes the rows that are still buffered.
     ///
     /// # Errors
     /// Fails if the rows cannot be written.
-    pub fn finish(mut self) -> io::Result<()> {
-        self.csv.flush()
+    pub fn finish(self) -> io::Result<()> {
+        self.csv.finish()
     }
 }
 

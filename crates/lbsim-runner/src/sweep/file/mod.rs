@@ -129,6 +129,12 @@ impl SweepFile {
         keys.filter(|change| change.key != POLICY && change.values.len() > 1)
     }
 
+    /// Returns those of [`Self::shown_keys`] whose values are text even if they look like numbers.
+    pub(crate) fn text_axes(&self) -> Vec<String> {
+        let axes = self.shown_keys().filter(|axis| axis.has_text_labels());
+        axes.map(|axis| axis.key.clone()).collect()
+    }
+
     /// Returns the groups of keys that vary together, one group per `[[zip]]`. A key whose values
     /// are all equal is omitted, and so is a group with fewer than two remaining keys.
     pub(crate) fn zips(&self) -> Vec<Vec<String>> {
