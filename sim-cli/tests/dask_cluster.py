@@ -1,8 +1,8 @@
 """Checks the Dask examples of docs/guides/several-machines.md on a real cluster, on loopback.
 
-The workers run in an empty directory. The results must be byte-identical to those from one machine.
-`cargo xtask wheel-test` runs this test. `cargo xtask dask` adds `--faults`, which makes the runs
-longer, kills the driver, and then kills a worker in the middle of a batch.
+The workers run in an empty directory. The results must be byte-identical to those from one machine,
+and Ctrl-C must stop the workers. `cargo xtask wheel-test` runs this test. `cargo xtask dask` adds
+`--faults`, which makes the runs longer, kills the driver, and then kills a worker in the middle of a batch.
 """
 
 import contextlib
@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -27,6 +28,8 @@ RESULTS = Path("out/my-sweep")
 # The sweep has 6 points.
 REPLICATIONS = 4
 RUNS = 6 * REPLICATIONS
+# A wait for another process gives up after this many seconds, so that a defect cannot hang the test.
+HANG_TIMEOUT_S = 300
 
 
 def write_sweep(duration):
@@ -60,8 +63,8 @@ def count_saved_runs():
     return sorted(journal.read_bytes().count(b"\n") for journal in RESULTS.glob("journal/*"))
 
 
-def start_example(address):
-    return subprocess.Popen([sys.executable, "-c", read_example(address)])
+def start_example(address, **streams):
+    return subprocess.Popen([sys.executable, "-c", read_example(address)], **streams)
 
 
 def pause_batch(driver):
@@ -96,6 +99,19 @@ def kill_worker(address):
     driver = start_example(address)
     pause_batch(driver).parent().kill()
     assert driver.wait() == 0, "the example failed"
+
+
+def interrupt_driver(address):
+    """Starts the example, and presses Ctrl-C while a batch is paused. Only its worker can then end that batch."""
+    # A shell starts a background job, such as CI, with Ctrl-C ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    driver = start_example(address, stderr=subprocess.DEVNULL)
+    batch = pause_batch(driver)
+
+    driver.send_signal(signal.SIGINT)
+    driver.wait(HANG_TIMEOUT_S)
+    _, survivors = psutil.wait_procs([batch], HANG_TIMEOUT_S)
+    assert not survivors, "a worker still simulates after Ctrl-C"
 
 
 def run_command(*options):
@@ -137,6 +153,10 @@ def main(has_faults):
 
             run_command("--out", RESULTS, "--via", shlex.join([sys.executable, "-m", "lbsim.dask", address]))
             check_results(expected, drivers=1)
+
+            # A batch must last long enough to be found, and never finishes.
+            write_sweep("1000s")
+            interrupt_driver(address)
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 import time
+from concurrent.futures import CancelledError
 from pathlib import Path
 
 import lbsim
@@ -127,6 +128,25 @@ def take_finished(pending):
     return results, errors
 
 
+def raise_if_canceled():
+    """Raises `CancelledError` if this thread runs a task of Dask that no client wants anymore.
+
+    Dask cannot interrupt a task. If a client cancels the task or disconnects, the worker only changes the task's state.
+    """
+    distributed = sys.modules.get("distributed")
+    if distributed is None:
+        return
+    try:
+        worker = distributed.get_worker()
+    except ValueError:
+        # The executor is not Dask.
+        return
+
+    task = worker.state.tasks.get(worker.get_current_task())
+    if task is None or task.state == "cancelled":
+        raise CancelledError
+
+
 def run_batch(text, traces, threads):
     """Executes one batch on a worker, and returns its journal. `traces` maps paths to their content."""
     batch = json.loads(text)
@@ -138,6 +158,7 @@ def run_batch(text, traces, threads):
                 batch["traces"][name] = str(copy)
 
         try:
-            return lbsim._call("work", None, f"--threads={threads}", input_text=json.dumps(batch)).encode()
+            options = {"input_text": json.dumps(batch), "on_poll": raise_if_canceled}
+            return lbsim._call("work", None, f"--threads={threads}", **options).encode()
         except lbsim.Error as error:
             raise lbsim.Error(f"on {socket.gethostname()}: {error}", error.errors) from None
