@@ -57,9 +57,9 @@ pub(super) fn expand(
 ) -> ConfigResult<(LeagueEntry, Vec<PlannedPoint>)> {
     draft.file.add_fleet_axis();
     draft.add_options();
-    let combinations = draft.file.combinations(only)?;
     let (fleet_axis, seeds) = draft.file.fleet_seeds()?;
     draft.file.drop_fleet_change();
+    let combinations = draft.select_combinations(only)?;
 
     let sweep_text = draft.inputs.sweep.clone().unwrap_or_default();
     let mut entry = LeagueEntry::new(&draft.file);

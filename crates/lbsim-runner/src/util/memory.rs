@@ -3,8 +3,10 @@
 //! The limit is the lowest of the machine's memory, the cgroup limits and half of `ulimit -v`.
 
 use std::fs;
+use std::sync::LazyLock;
 
 use sim_core::metrics::memory::format_bytes;
+use sim_core::settings::reader::MemoryLimit;
 use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, System};
 
 /// A snapshot of the memory that is available to this process.
@@ -92,6 +94,19 @@ impl AvailableMemory {
         self.total_bytes = self.total_bytes.min(bytes);
         self.free_bytes = self.free_bytes.min(bytes.saturating_sub(used_bytes));
     }
+}
+
+/// Returns the most memory that this process may use, or `None` if the operating system does not report it.
+/// Only the first call asks the system.
+pub(crate) fn memory_limit() -> Option<&'static MemoryLimit> {
+    static LIMIT: LazyLock<Option<MemoryLimit>> = LazyLock::new(|| {
+        let memory = AvailableMemory::now()?;
+        Some(MemoryLimit {
+            bytes: memory.total_bytes,
+            description: memory.describe_total(),
+        })
+    });
+    LIMIT.as_ref()
 }
 
 /// Returns the peak resident memory of this process. Only Linux reports it.
