@@ -203,8 +203,10 @@ impl ResultsDir {
     fn read_successful(&self, plan: &Plan) -> Result<(SavedRuns, Vec<RunId>), StoreError> {
         let mut saved = SavedRuns::read(plan, &[&self.path], self.shard)?;
         saved.runs.finished.retain(|_, run| run.outcome.is_ok());
-        let mut missing = saved.runs.missing(plan);
-        missing.retain(|id| self.shard.contains(plan, *id));
+        let own_runs = self.shard.run_ids(plan);
+        let missing = own_runs
+            .filter(|id| !saved.runs.finished.contains_key(id))
+            .collect();
         Ok((saved, missing))
     }
 

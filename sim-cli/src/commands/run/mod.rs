@@ -56,7 +56,7 @@ impl RunArgs {
         if paths.any(|path| is_results_directory(path) && store::has_manifest(path)) {
             return reject("this is a directory of results", "`lbsim sweep` shows them");
         }
-        let planned = self.shared.load(Verb::Run, custom)?;
+        let planned = self.shared.load(Verb::Run, 1, custom)?;
         if planned.sweep.kind.is_league() {
             return reject(
                 "this is a sweep of generated fleets",
