@@ -19,8 +19,9 @@ pub fn escape(text: &str) -> String {
     replace_forbidden(&escape_delimiters(text))
 }
 
-/// XML cannot hold these characters even as references such as `&#27;`.
-fn replace_forbidden(text: &str) -> String {
+/// Replaces each control character other than a tab or a line break with U+FFFD, and likewise U+FFFE and
+/// U+FFFF. XML cannot hold most of them even as references such as `&#27;`.
+pub fn replace_forbidden(text: &str) -> String {
     let is_forbidden = |c: char| match c {
         '\t' | '\n' | '\r' => false,
         '\u{fffe}' | '\u{ffff}' => true,
@@ -43,7 +44,7 @@ pub fn to_html(text: &str) -> String {
     for (terminal_style, class) in CLASSES {
         html = replace_style(&html, terminal_style, class);
     }
-    replace_backticks(&replace_forbidden(&style::plain(&html)))
+    replace_backticks(&style::plain(&html))
 }
 
 /// Replaces the escape codes of `style` with `b` elements of the CSS `class`.
@@ -98,7 +99,6 @@ mod tests {
         ] {
             let text = format!("a{c}");
             assert_eq!(escape(&text), "a\u{fffd}");
-            assert!(!to_html(&text).contains(c), "{c:?}");
         }
         assert_eq!(escape("a\tb\n"), "a\tb\n");
     }
