@@ -54,6 +54,15 @@ pub fn format_rounded_duration(ns: f64) -> String {
     describe_duration(((ns / step).round() * step) as Nanos)
 }
 
+/// Formats a size with a binary unit: `1.5 GiB`.
+pub fn format_bytes(bytes: u64) -> String {
+    let units = ["bytes", "KiB", "MiB", "GiB", "TiB"];
+    let power = (bytes.max(1).ilog2() / 10).min(4) as usize;
+    let amount = bytes as f64 / (1_u64 << (10 * power)) as f64;
+    let digits = usize::from(power > 0 && amount < 100.0);
+    format!("{amount:.digits$} {}", units[power])
+}
+
 /// Makes names distinct by numbering repetitions: the second `random` becomes `random-2`.
 pub fn disambiguate<'n>(names: impl Iterator<Item = &'n str>) -> Vec<String> {
     let mut seen: Vec<&str> = Vec::new();

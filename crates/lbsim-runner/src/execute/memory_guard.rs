@@ -11,7 +11,8 @@ use std::ops::RangeInclusive;
 
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{QueueLengths, RunError, Simulation};
-use sim_core::metrics::memory::{check_fits, format_bytes};
+use sim_core::metrics::memory::check_fits;
+use sim_core::util::format::format_bytes;
 
 use crate::util::memory::AvailableMemory;
 

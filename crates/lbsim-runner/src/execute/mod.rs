@@ -18,9 +18,9 @@ use std::time::Instant;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::metrics::incident::Timeline;
-use sim_core::metrics::memory;
 use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::{RunResult, SeriesBin};
+use sim_core::util::format::format_bytes;
 
 pub use self::error::ExecuteError;
 pub use self::executor::{Executor, Progress, with_thread_pool};
@@ -90,8 +90,8 @@ impl Executor {
             return Ok(());
         }
 
-        let needed = memory::format_bytes(bytes);
-        let available = memory::format_bytes(self.memory_bytes);
+        let needed = format_bytes(bytes);
+        let available = format_bytes(self.memory_bytes);
         let problem = format!(
             "--details needs about {needed} of memory for this sweep, and {available} is available"
         );

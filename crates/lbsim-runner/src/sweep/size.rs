@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 
 use lbsim_fleets::RIVALS;
 use sim_core::config::{ConfigError, ErrorMessage, Origin};
-use sim_core::metrics::memory::format_bytes;
-use sim_core::util::format::pluralize;
+use sim_core::util::format::{format_bytes, pluralize};
 
 use super::changes::sweep_error;
 use super::draft::Draft;

@@ -5,8 +5,8 @@
 use std::fs;
 use std::sync::LazyLock;
 
-use sim_core::metrics::memory::format_bytes;
 use sim_core::settings::reader::MemoryLimit;
+use sim_core::util::format::format_bytes;
 use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, System};
 
 /// A snapshot of the memory that is available to this process.

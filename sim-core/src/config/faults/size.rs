@@ -7,23 +7,38 @@ use super::fault_schedule::CrashMode;
 use super::{Fault, FaultKind, Targets};
 use crate::config::timing::UNKNOWN_DURATION_NS;
 use crate::config::{ConfigError, Scenario};
-use crate::metrics::memory::{fleet_bytes, format_bytes};
 use crate::settings::reader::MemoryLimit;
+use crate::util::format::format_bytes;
 
 /// Listing this many machines takes only milliseconds. A scenario with such faults is always resolved, so
 /// that a sweep can simulate its other points even if this one does not fit into memory.
 const ALWAYS_LISTED_MACHINES: f64 = 100_000.0;
 /// A low estimate of the memory for one listed machine in the schedule of the faults.
 const LISTED_MACHINE_BYTES: f64 = 50.0;
+/// A lower bound on the memory of one server during a run.
+const MIN_SERVER_BYTES: f64 = 1_150.0;
+/// A lower bound on the memory of one server in the view of one load balancer.
+const MIN_VIEW_BYTES: f64 = 24.0;
 
 impl Scenario {
+    /// Returns a lower bound on the memory of a run, which holds for any policy and any traffic.
+    fn min_fleet_bytes(&self) -> f64 {
+        let per_server = MIN_SERVER_BYTES + f64::from(self.nodes.count) * MIN_VIEW_BYTES;
+        self.count_all_servers() * per_server
+    }
+
+    /// Counts the servers of all groups. In an invalid scenario, their number may exceed a `u32`.
+    fn count_all_servers(&self) -> f64 {
+        self.all_groups().map(|group| f64::from(group.count)).sum()
+    }
+
     /// Returns an error if the faults list many machines, and a run cannot fit into `limit`. The scenario
     /// need not be valid.
     pub(in crate::config) fn check_fault_size(&self, limit: &MemoryLimit) -> Option<ConfigError> {
         let counts = self.faults.iter().map(|fault| fault.count_listed(self));
         let listed: f64 = counts.clone().sum();
         let schedule_bytes = listed * LISTED_MACHINE_BYTES;
-        let fleet_bytes = fleet_bytes(self);
+        let fleet_bytes = self.min_fleet_bytes();
         let bytes = (fleet_bytes + schedule_bytes) as u64;
         if listed <= ALWAYS_LISTED_MACHINES || bytes <= limit.bytes {
             return None;
@@ -48,8 +63,7 @@ impl Scenario {
 impl Fault {
     /// Estimates how many machines lbsim must list one by one for this fault. Each repeat of a `flap` counts.
     fn count_listed(&self, scenario: &Scenario) -> f64 {
-        let servers = scenario.all_groups().map(|group| f64::from(group.count));
-        let servers: f64 = servers.sum();
+        let servers = scenario.count_all_servers();
         let nodes = f64::from(scenario.nodes.count);
 
         match (&self.kind, self.kind.changes()) {
@@ -163,7 +177,7 @@ mod tests {
     /// only after it has been resolved.
     fn find_refused_key(keys: &str, fault: &str, count: u32) -> Option<String> {
         let mut scenario = base_scenario_with(&format!(
-            "duration = '100s'\n{keys}\nfaults = [{{ at = '0s', {fault} }}]"
+            "duration = '100s'\nfaults = [{{ at = '0s', {fault} }}]\n{keys}"
         ));
         scenario.servers = vec![ServerGroup {
             count,
@@ -200,6 +214,19 @@ mod tests {
             let expected = is_refused.then_some("servers.0.count");
             let key = find_refused_key(keys, fault, count);
             assert_eq!(key.as_deref(), expected, "{fault} of {count}");
+        }
+    }
+
+    #[test]
+    fn the_lower_bound_is_just_below_the_estimate_for_the_smallest_policy() {
+        for nodes in [1, 100] {
+            let scenario = base_scenario_with(&format!(
+                "policy = 'random'\nservers.0.count = 100000\nbalancers.count = {nodes}\n\
+                 workload.arrivals.poisson.rate = '1/s'"
+            ));
+            let estimate = crate::metrics::memory::estimate(&scenario).total_bytes as f64;
+            let ratio = scenario.min_fleet_bytes() / estimate;
+            assert!((0.8..=1.0).contains(&ratio), "{nodes}: {ratio}");
         }
     }
 
