@@ -1,6 +1,8 @@
 """Finds and reads the CSV files that the notebooks analyze: the recorded ones, or your own."""
 
+import csv
 import json
+import re
 from pathlib import Path
 
 import polars as pl
@@ -10,6 +12,8 @@ DATA = Path(__file__).resolve().parent.parent / "data"
 BENCHMARKS = {"fleets": "league.csv", "scalability": "scale.csv"}
 # These columns always hold counts or a verdict. If a sweep varies the whole table of that name, `NAME_text` has the axis.
 FIXED_COLUMNS = ("servers", "slo")
+# These columns hold text, even if it looks like a number, as the variant `3.10` does.
+TEXT_COLUMNS = re.compile("name|policy|variant|policy_.*_version")
 
 
 def has_results(directory, name):
@@ -56,7 +60,13 @@ def read(path):
 
     An axis with both numbers and words becomes one column of text.
     """
-    table = pl.read_csv(path, infer_schema_length=None)
+    with open(path, encoding="utf-8", newline="") as file:
+        header = next(csv.reader(file))
+    text_types = {name: pl.String for name in header if TEXT_COLUMNS.fullmatch(name)}
+    table = pl.read_csv(path, infer_schema_length=None, schema_overrides=text_types)
+    # lbsim adds an apostrophe to a text that starts like a formula or with an apostrophe.
+    table = table.with_columns(pl.col(pl.String).str.strip_prefix("'"))
+
     mixed = [key for key in table.columns if f"{key}_text" in table.columns and key not in FIXED_COLUMNS]
     return table.with_columns(pl.coalesce(pl.col(key).cast(pl.String), f"{key}_text") for key in mixed)
 
