@@ -5,7 +5,7 @@ use std::path::Path;
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_runner::execute::{Executor, Runs};
 use lbsim_runner::plan::Plan;
-use lbsim_runner::store::{Access, ExecuteOrSaveError, ResultsDir};
+use lbsim_runner::store::{Access, ExecuteOrSaveError, MovedResults, ResultsDir};
 use lbsim_runner::sweep::Sweep;
 use lbsim_runner::util::error::StoreError;
 use sim_core::UserError;
@@ -24,12 +24,27 @@ pub fn store_error(error: StoreError) -> CliError {
     CliError::new(EXIT_TEMPORARY, UserError::from(error).with_help(help))
 }
 
-/// Creates or opens the results directory `out`, and locks it.
+/// Creates or opens the results directory `out`, and locks it. Says so if earlier results were moved.
 ///
 /// # Errors
 /// The directory cannot be created, or contains unrelated files or results.
 pub fn open_results(out: &Path, sweep: &Sweep, access: Access<'_>) -> Result<ResultsDir, CliError> {
-    ResultsDir::open(out, sweep, access, || announce_wait(out)).map_err(store_error)
+    let directory =
+        ResultsDir::open(out, sweep, access, || announce_wait(out)).map_err(store_error)?;
+    if let Some(moved) = directory.moved() {
+        announce_move(moved);
+    }
+    Ok(directory)
+}
+
+/// Tells the user where their earlier results are now.
+pub fn announce_move(MovedResults { path, build }: &MovedResults) {
+    let results = if build.is_current() {
+        "the earlier results".to_owned()
+    } else {
+        format!("the results of {build}")
+    };
+    print_status(format_args!("Moved {results} to `{}`.", path.display()));
 }
 
 /// Tells the user that this command is waiting for another command to unlock `directory`.

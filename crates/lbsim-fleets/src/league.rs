@@ -15,8 +15,10 @@ const WORST_FLEETS: usize = 3;
 
 /// The scores of competing policies in several generated fleets, from which the policies are
 /// ranked. Every fleet has scores for the same two or more policies.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct League {
+    /// The [`VERSION`](crate::VERSION) of the generated fleets.
+    pub version: u32,
     /// For the seed of each fleet, the scores of all policies in that fleet.
     pub fleets: BTreeMap<u32, Vec<PolicyScore>>,
 }
@@ -83,6 +85,14 @@ pub enum Measure {
 }
 
 impl League {
+    /// Creates a league without scores, for this `version` of the generated fleets.
+    pub const fn new(version: u32) -> Self {
+        Self {
+            version,
+            fleets: BTreeMap::new(),
+        }
+    }
+
     /// Adds the score of a policy in the fleet `seed`. Does nothing if that policy already has a
     /// score in the fleet.
     pub fn add(&mut self, seed: u32, score: PolicyScore) {
@@ -216,7 +226,7 @@ mod tests {
     /// Builds a league with one fleet per pair in `results`. A pair is the p99 and the error rate
     /// of the policy `mine`. The rival always has a p99 of 100 ms and no errors.
     fn league(results: &[(f64, f64)]) -> League {
-        let mut league = League::default();
+        let mut league = League::new(crate::VERSION);
         for (seed, &(p99_ms, error_rate)) in (0..).zip(results) {
             league.add(seed, score("mine", p99_ms, error_rate));
             league.add(seed, score("least_request", 100.0, 0.0));

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use lbsim_runner::store::LOCK_FILE;
 use serde_json::{Value, json};
 
 use crate::support::sandbox::{Sandbox, files};
@@ -36,13 +37,18 @@ fn a_linked_file_is_replaced() {
     let results = files(&sandbox.path("out"));
     assert!(!results.iter().any(|path| path.is_symlink()));
     for command in ["run", "sweep --shard 0/2", "sweep"] {
+        // The linked manifest must still be readable, or else the directory is refused.
+        fs::copy(sandbox.path("out/manifest.json"), sandbox.path("copy")).expect("copied");
+        fs::rename(sandbox.path("copy"), sandbox.path("mine")).expect("renamed");
+        let mine = sandbox.read("mine");
         for path in results.iter().filter(|path| path.is_file()) {
             link(&sandbox, &path.to_string_lossy(), "../mine");
         }
         sandbox.run_quietly(&format!("{command} {FLEET} --out out"));
-        assert_eq!(sandbox.read("mine"), "mine", "{command}");
+        assert_eq!(sandbox.read("mine"), mine, "{command}");
     }
-    assert!(!results.iter().any(|path| path.is_symlink()));
+    let mut written = results.iter().filter(|path| !path.ends_with(LOCK_FILE));
+    assert!(!written.any(|path| path.is_symlink()));
     assert!(!sandbox.path("missing").exists());
 }
 
@@ -95,10 +101,19 @@ fn a_manifest_removes_only_files_of_its_directory() {
 }
 
 #[test]
-fn only_an_intact_journal_makes_up_for_the_manifest() {
+fn without_a_readable_manifest_no_file_is_replaced() {
     let sandbox = sandbox_with_results();
     sandbox.write("out/manifest.json", "damaged");
-    sandbox.run_quietly(&format!("run {FLEET} --out out"));
+    sandbox.assert_rejects(
+        &format!("run {FLEET} --out out"),
+        "no readable manifest.json",
+    );
+    // As the error recommends, the journal alone is accepted.
+    fs::create_dir(sandbox.path("new")).expect("created");
+    fs::rename(sandbox.path("out/journal"), sandbox.path("new/journal")).expect("moved");
+    sandbox.run_quietly(&format!("run {FLEET} --out new"));
+    assert_eq!(sandbox.read("new/cost.csv"), sandbox.read("out/cost.csv"));
+
     fs::create_dir_all(sandbox.path("paper/journal/drafts")).expect("created");
     sandbox.write("paper/journal/notes.jsonl", "[\"a\",\"b\",1]\n");
     sandbox.write("paper/figure.svg", "mine");

@@ -335,7 +335,6 @@ fn each_mistake_gets_a_way_forward() {
             "did you mean `count`?",
         ),
         ("sweep small.toml --metric speed", "unknown metric `speed`"),
-        ("sweep one --set seed=2", "--set cannot change results"),
         (
             "sweep one small.toml",
             "cannot be combined with other inputs",

@@ -102,7 +102,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
         fs::remove_file(out.join("cost.csv")).expect("removed");
         contents(&out)
     });
-    assert_eq!(first.len(), 10);
+    assert_eq!(first.len(), 11);
     assert!(first == second, "the files differ");
 
     let manifest: Value = serde_json::from_str(&sandbox.read("out/manifest.json")).expect("JSON");

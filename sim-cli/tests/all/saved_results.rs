@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use lbsim_runner::plan::identity::ENGINE;
+use lbsim_runner::store::FORMAT;
+use serde_json::json;
 
 use crate::support::sandbox::{SWEEP, Sandbox, files};
 
@@ -150,34 +151,70 @@ fn a_repeated_shard_leaves_a_finished_sweep_unchanged() {
 }
 
 #[test]
-fn results_of_another_version_are_refused_with_both_versions() {
-    const OLD_ENGINE: &str = "0.0.7 0123456789abcdef";
-    let expected = format!("`old` was written by lbsim {OLD_ENGINE}, but this is lbsim {ENGINE}");
-    let sandbox = Sandbox::new(SWEEP);
-    sandbox.shard("0/2", "new");
+fn a_manifest_that_cannot_be_understood_protects_its_results() {
+    for (field, value, cause) in [
+        ("format", json!(FORMAT + 1), "which is newer"),
+        (
+            "inputs",
+            json!({ "changes": 1 }),
+            "`inputs` in manifest.json is invalid",
+        ),
+    ] {
+        let sandbox = Sandbox::new(SWEEP);
+        sandbox.sweep("out");
+        sandbox.edit_manifest("out", |manifest| manifest[field] = value);
+        sandbox.assert_rejects("sweep out", cause);
 
-    for out in ["old --shard 1/2", "old"] {
-        sandbox.sweep(out);
-        // Another engine gives its runs other IDs, so this engine finds none of them.
-        fs::remove_dir_all(sandbox.path("old/journal")).expect("removed");
-        let manifest = sandbox
-            .read("old/manifest.json")
-            .replace(ENGINE, OLD_ENGINE);
-
-        // Another version can also have other scenario keys, or other fields in its manifest.
-        for text in [
-            manifest.replace("backlog", "unknown"),
-            manifest.replace("scenario_file", "unknown"),
-            manifest,
-        ] {
-            sandbox.write("old/manifest.json", &text);
-            sandbox.assert_rejects("sweep old", &expected);
-            sandbox.assert_rejects("sweep new old", &expected);
-        }
+        let before = sandbox.results("out");
+        let (code, _, stderr) = sandbox.lbsim("run base.toml --replications 1 --out out");
+        assert_eq!(code, 0, "{stderr}");
+        assert!(sandbox.results("out/previous-1") == before);
     }
+}
 
-    sandbox.shard("1/2", "old");
-    sandbox.assert_rejects("sweep old", "is missing 9 of 18 runs");
+#[test]
+fn an_edited_plan_is_refused() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.sweep("out");
+    let manifest = sandbox.read("out/manifest.json");
+
+    for (pointer, value) in [
+        ("/plan/points", json!([])),
+        ("/plan/points/0/stages", json!([])),
+        ("/plan/points/0/stages/0/id", json!("x")),
+        ("/plan/points/0/stages/0/replications", json!(0)),
+        ("/plan/points/0/stages/0/replications", json!(u32::MAX)),
+        ("/plan/points/0/axis_values", json!([])),
+        ("/plan/points/0/baseline", json!(6)),
+        ("/plan/points/0/settings", json!("x")),
+        ("/plan/metrics", json!(["x"])),
+        ("/plan/scenarios", json!({})),
+    ] {
+        sandbox.write("out/manifest.json", &manifest);
+        sandbox.edit_manifest("out", |manifest| {
+            *manifest.pointer_mut(pointer).expect(pointer) = value
+        });
+        sandbox.assert_rejects("sweep out", "`out`");
+    }
+}
+
+#[test]
+fn merged_shards_open_without_the_other_directory() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.sweep("whole");
+    sandbox.shard("0/2", "a");
+    sandbox.shard("1/2", "b");
+    sandbox.run_quietly("sweep a b");
+    sandbox.run_quietly("sweep a b");
+    assert_eq!(sandbox.journal("a").len(), 18);
+
+    fs::remove_dir_all(sandbox.path("b")).expect("removed");
+    let show = |out| {
+        sandbox
+            .stdout(&format!("sweep {out} --json"))
+            .replace(&format!(":\"{out}\""), "")
+    };
+    assert_eq!(show("a"), show("whole"));
 }
 
 #[test]

@@ -39,7 +39,8 @@ fn threads_and_shards_change_nothing() {
         sandbox.read("a/manifest.json"),
         sandbox.read("whole/manifest.json")
     );
-    sandbox.assert_rejects("sweep a b", "`a` is missing 6 of 18 runs");
+    sandbox.assert_rejects("sweep b c", "`b` is missing 6 of 18 runs");
+    std::fs::remove_dir_all(sandbox.path("a/journal")).expect("removed");
     sandbox.assert_rejects("sweep a", "the runs are in other directories");
 }
 

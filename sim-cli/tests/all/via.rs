@@ -1,6 +1,5 @@
 //! Tests of `lbsim sweep --via` and `lbsim work`. The worker runs in a directory without the inputs.
 
-use lbsim_runner::plan::identity::ENGINE;
 use serde_json::{Value, json};
 
 use crate::busy_logs::{QUIET_LOG, sandbox_with};
@@ -84,8 +83,8 @@ fn a_malformed_run_is_neither_saved_nor_reused() {
         ("/outcome/Ok/metrics", json!([])),
         ("/outcome/Ok/kinds", json!([])),
         ("/outcome/Ok/kinds/0/metrics", json!([])),
-        ("/outcome/Ok/histograms/0/bytes", json!("AAAA")),
-        ("/outcome/Ok/histograms/0/max_ns", json!(1)),
+        ("/outcome/Ok/histograms/latency/bytes", json!("AAAA")),
+        ("/outcome/Ok/histograms/latency/max_ns", json!(1)),
         ("/outcome/Ok/incident/afterward/bad", json!([])),
         ("/outcome/Ok/incident/timeline/errors", json!([])),
         // This run stays well-formed.
@@ -115,26 +114,6 @@ fn batches_and_replies_can_end_with_crlf() {
         SILENT
     );
     assert_eq!(sandbox.journal("out").len(), 18);
-}
-
-#[test]
-fn combining_shards_reports_the_runs_of_another_engine() {
-    let sandbox = Sandbox::new(SWEEP);
-    assert_eq!(sandbox.stdout("--version"), format!("lbsim {ENGINE}\n"));
-    sandbox.shard("0/2", "out");
-
-    let mut foreign = String::new();
-    for line in sandbox.journal("out") {
-        // Another engine also gives its runs other keys.
-        foreign += &forge(&line, "/engine", json!("0.0.7 abc")).replacen('"', "\"0", 1);
-    }
-    sandbox.write("out/journal/foreign.jsonl", &foreign);
-
-    let expected = "ignoring 9 saved runs of lbsim 0.0.7 abc";
-    sandbox.assert_rejects("sweep out", expected);
-    let combine = || run(&mut sandbox.command("sweep sweep.toml --quiet --out out"));
-    assert_contains(&combine().2, &[expected, ENGINE]);
-    assert_eq!(combine(), SILENT);
 }
 
 #[test]

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::run_result::ServerResult;
 use crate::settings::assumed::Counter;
+use crate::util::by_name::ByName;
 
 /// The number of events of each `Counter`. Events that occur in every run that has their feature
 /// are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EventCounts([u64; Counter::COUNT]);
+pub struct EventCounts(#[serde(with = "ByName::<Counter>")] [u64; Counter::COUNT]);
 
 impl Index<Counter> for EventCounts {
     type Output = u64;

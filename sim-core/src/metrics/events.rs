@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::util::by_name::ByName;
 use crate::util::time::{Nanos, seconds};
 
 /// The measured requests of one of
@@ -30,14 +31,17 @@ pub struct EventResult {
     /// The attempts that the event's servers had received at three times: the previous event at any
     /// of these servers (or the start of the run), this event, and the next such event (or the end
     /// of the measurement window).
+    #[serde(with = "ByName::<Moment>")]
     pub attempts: [u64; 3],
     /// The attempts that all servers had received at the same times.
+    #[serde(with = "ByName::<Moment>")]
     pub all_attempts: [u64; 3],
 }
 
 /// An index into [`EventResult::attempts`]. The order must be that of
 /// [`Event::share_times_ns`](crate::config::events::Event::share_times_ns).
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 enum Moment {
     Previous,
     Current,

@@ -28,6 +28,7 @@ const EXTERNAL: &[&str] = &[
     "quantiles.csv",
     "figure.svg",
     "manifest.json",
+    "original-report.html",
     "balancers.csv",
     "paired.csv",
     "points.csv",

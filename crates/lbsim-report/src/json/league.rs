@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use lbsim_fleets::VERSION;
 use lbsim_fleets::league::{League, Measure, SeedSet, Standing};
 use lbsim_runner::sweep::league::LeagueEntry;
 use serde::Serialize;
@@ -46,7 +45,7 @@ pub fn document(league: &League, entry: &LeagueEntry, out: &Path) -> String {
     }
     versioned_line(&LeagueJson {
         out: out.display().to_string(),
-        suite_version: VERSION,
+        suite_version: league.version,
         seeds: league.seed_set(),
         league: league.standings(),
         worst_fleets,

@@ -3,7 +3,7 @@
 
 use lbsim_fleets::league::{League, Loss, Measure, SeedSet, Standing};
 use lbsim_fleets::score::HARM_FACTOR;
-use lbsim_fleets::{HARM_BASELINE, VERSION, name_of};
+use lbsim_fleets::{HARM_BASELINE, name_of};
 use lbsim_runner::sweep::league::{Candidate, LeagueEntry};
 
 use crate::describe::commands::command;
@@ -73,7 +73,8 @@ fn setup(league: &League, entry: &LeagueEntry, replications: usize) -> Facts {
         SeedSet::Custom => "your own choice of seeds",
     };
     let suite = format!(
-        "version {VERSION}: {} from {seeds}, {} per policy and fleet",
+        "version {}: {} from {seeds}, {} per policy and fleet",
+        league.version,
         pluralize(league.fleets.len() as u64, "fleet"),
         pluralize(replications as u64, "run")
     );

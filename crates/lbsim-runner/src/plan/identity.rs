@@ -4,16 +4,13 @@
 //! stored result therefore stays valid when points are added to a sweep, and is no longer used once
 //! its scenario changes.
 
+use std::fmt;
 use std::sync::LazyLock;
 
+use serde::{Deserialize, Serialize};
 use sim_core::config::{Arrivals, Scenario};
-use sim_core::metrics::columns::METRICS;
 
 use crate::util::digest::{file_digest, value_digest};
-
-/// The version of the format in which the journal stores a run. The version is part of every ID, so
-/// runs in an older format are not reused.
-const SCHEMA: u32 = 9;
 
 /// The version of lbsim and a digest of the engine's source. It is part of every ID, so results of
 /// different engines are never mixed.
@@ -31,9 +28,67 @@ static BINARY_DIGEST: LazyLock<String> = LazyLock::new(|| {
         .unwrap_or_default()
 });
 
+/// The build of lbsim that has simulated some results. The default is the running build.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Build {
+    /// Its [`ENGINE`].
+    pub engine: String,
+    /// Its [`COMMIT`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+}
+
+impl Default for Build {
+    fn default() -> Self {
+        Self {
+            engine: ENGINE.to_owned(),
+            commit: COMMIT.map(str::to_owned),
+        }
+    }
+}
+
+impl Build {
+    /// Returns whether the build has the engine of the running program.
+    pub fn is_current(&self) -> bool {
+        self.engine == ENGINE
+    }
+
+    /// Returns the version, such as `0.2.0`.
+    pub fn version(&self) -> &str {
+        self.engine.split(' ').next().unwrap_or_default()
+    }
+
+    /// Returns a note that names both this build and the running one.
+    pub fn contrast_with_current(&self) -> String {
+        format!(
+            "the results come from {self}, and this is {}",
+            Self::default()
+        )
+    }
+}
+
+/// Starts with what `lbsim --version` prints. The values can come from a file, so control characters are escaped.
+impl fmt::Display for Build {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "lbsim {}", self.engine.escape_debug())?;
+        match &self.commit {
+            Some(commit) => write!(f, " (commit {})", commit.escape_debug()),
+            None => Ok(()),
+        }
+    }
+}
+
 /// Returns the ID under which the runs of `scenario` are stored. `trace` is the digest of the
 /// scenario's trace file, or `None` if the scenario replays no trace.
 pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
+    let binary = scenario
+        .has_custom_code()
+        .then(|| LazyLock::force(&BINARY_DIGEST));
+    value_digest(&(ENGINE, canonicalize(scenario), trace, binary))
+}
+
+/// Returns `scenario` with a fixed value for each setting that does not affect its results.
+pub(crate) fn canonicalize(scenario: &Scenario) -> Scenario {
     let mut canonical = scenario.without_inert_settings();
     if let Arrivals::Trace(trace) = &mut canonical.workload.arrivals {
         // The content of the trace matters, but its path does not.
@@ -41,11 +96,7 @@ pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
         trace.rate = None;
         trace.length_ns = None;
     }
-    let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    let binary = scenario
-        .has_custom_code()
-        .then(|| LazyLock::force(&BINARY_DIGEST));
-    value_digest(&(SCHEMA, ENGINE, metrics, canonical, trace, binary))
+    canonical
 }
 
 #[cfg(test)]

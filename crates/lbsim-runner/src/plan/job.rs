@@ -33,7 +33,7 @@ const TICKS_PER_REQUEST: f64 = 4.0;
 
 /// The work of one run, with estimates of its time and memory. All replications of a scenario have the
 /// same job.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Job {
     /// The estimated wall-clock time of the job on one thread, including the extra simulation if
     /// `has_baseline` is set. Longer jobs start first.

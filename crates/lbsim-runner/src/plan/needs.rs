@@ -1,5 +1,6 @@
 //! What the client of a plan needs from the runs. Any combination of these needs is valid.
 
+use serde::{Deserialize, Serialize};
 use sim_core::config::Scenario;
 use sim_core::util::time::Nanos;
 
@@ -22,7 +23,8 @@ pub struct Needs {
 }
 
 /// What a run keeps. Each level includes the one before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Keep {
     /// The metrics and the latency histogram.
     Metrics,
@@ -73,7 +75,7 @@ impl Keep {
 
     /// Removes the part of a saved run's suffix that stands for more than this level keeps, so that
     /// the run can be reused.
-    pub(super) fn trim_id(self, saved_id: &str) -> &str {
+    pub(crate) fn trim_id(self, saved_id: &str) -> &str {
         match (self, saved_id.find(DETAILS_SEPARATOR)) {
             (Self::Metrics, Some(separator)) => &saved_id[..separator],
             (Self::Details, Some(separator)) => &saved_id[..=separator],

@@ -3,52 +3,37 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use sim_core::UserError;
-use sim_core::metrics::Metric;
-
+use super::guard::{self, Access, Target};
 use super::journal::{self, Journal, Retention};
 use super::lock::Lock;
-use super::manifest::{
-    InitialManifest, TOOL, has_inputs, is_final, manifest_files, manifest_inputs, manifest_metrics,
-    read_manifest, write_manifest,
-};
+use super::manifest::Manifest;
+use super::previous::{MovedResults, move_results};
 use super::saved_runs::{ExecuteOrSaveError, SavedRuns};
-use super::tables;
+use super::stored_plan::StoredPlan;
+use super::write::{Reports, write};
+use super::{reuse, tables};
 use crate::execute::{Executor, Runs};
-use crate::plan::identity::ENGINE;
+use crate::plan::identity::Build;
 use crate::plan::{Plan, RunId, Shard};
 use crate::results::Results;
-use crate::sweep::{Inputs, Sweep};
-use crate::util::disk::{self, is_temporary, remove_abandoned};
+use crate::sweep::Sweep;
+use crate::util::disk::{self, remove_abandoned};
 use crate::util::error::{StoreError, io_error};
-use crate::util::files;
 
-/// How a command uses a results directory.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Access<'a> {
-    /// The runs that the command executes. With `--shard`, it only adds a journal file, so several
-    /// shards can use the directory at the same time.
-    pub shard: Shard,
-    /// Whether lbsim chose the directory because `--out` was not given. lbsim then refuses to
-    /// overwrite results that come from a different scenario or sweep file.
-    pub is_default: bool,
-    /// The metrics of `--metric`. If the command ends before it has written its tables, `lbsim sweep DIR`
-    /// writes the tables with these metrics.
-    pub metrics: &'a [&'static Metric],
-}
-
-impl Access<'_> {
-    fn is_shard(self) -> bool {
-        self.shard != Shard::ALL
-    }
-}
+/// A shard that must move earlier results says that it waits after this many attempts, which take about a second.
+const SILENT_ATTEMPTS: u32 = 20;
 
 /// A results directory that has been checked and locked for one sweep. The lock lasts until this
 /// value is dropped.
 pub struct ResultsDir {
     path: PathBuf,
     shard: Shard,
+    target: Target,
     retention: Retention,
+    stored_plan: StoredPlan,
+    moved: Option<MovedResults>,
+    /// The successful runs in the journals, if they have been read and no journal was created since.
+    saved: Option<SavedRuns>,
     /// The journal files that [`Self::resume`] had no use for.
     stale_journals: Vec<PathBuf>,
     reused_runs: u64,
@@ -59,8 +44,11 @@ impl ResultsDir {
     /// Creates and locks the results directory for a sweep, or checks that an existing directory can be
     /// reused. If another command is using the directory, calls `on_wait` and waits.
     ///
+    /// First moves the results in the directory to a subdirectory if they come from another engine, or if the
+    /// command would lose some results of a study that it extends, or that has been extended.
+    ///
     /// # Errors
-    /// Fails if the directory cannot be read or written, contains files that lbsim did not write, or
+    /// Fails if the directory cannot be read or written, has files but no readable manifest, or
     /// has a symbolic link in place of its subdirectory `journal`. Fails if two columns of the sweep's
     /// tables would have the same name.
     ///
@@ -74,70 +62,56 @@ impl ResultsDir {
         directory: &Path,
         sweep: &Sweep,
         access: Access<'_>,
-        on_wait: impl FnOnce(),
+        on_wait: impl Fn(),
     ) -> Result<Self, StoreError> {
-        let refuse = |problem: &str| {
-            let directory = directory.display();
-            Err(StoreError::Refused(
-                UserError::new(format!("`{directory}` {problem}"))
-                    .with_file(directory)
-                    .with_help("choose another directory with --out, or remove it"),
-            ))
-        };
-
         tables::names::check_distinct(&Results::planned(sweep)).map_err(StoreError::Refused)?;
         if directory.exists() && !directory.is_dir() {
-            return refuse("is not a directory");
+            return Err(guard::refuse(directory, "is not a directory"));
         }
         fs::create_dir_all(directory).map_err(io_error("create", directory))?;
-        let lock = Lock::acquire(directory, access.is_shard(), on_wait);
+        // The directory of another program must not even get a lock file.
+        guard::check_owner(directory)?;
 
-        let entries = disk::list(directory)?;
-        let journals = journal::list(directory)?;
-        // Read the manifest only after listing the files. Another shard may be filling the directory
-        // right now, and it writes the manifest first. In this order, we never see that shard's files
-        // without its manifest, which would make them look like files that lbsim did not write.
-        let previous = read_manifest(directory);
-        let problem = match manifest_inputs(&previous) {
-            Some(saved) => find_conflict(&saved, &sweep.inputs, access),
-            None if has_foreign_files(&entries, &journals) => {
-                Some("contains files that lbsim did not write")
+        let stored_plan = StoredPlan::new(sweep);
+        let mut lock = Lock::for_writing(directory, access.is_shard(), &on_wait);
+        let inspect = || guard::inspect(directory, &sweep.inputs, &stored_plan, access);
+        let mut earlier = inspect()?;
+        let mut attempts = 0;
+        while lock.is_shared() && earlier.as_ref().is_some_and(|earlier| earlier.must_move) {
+            attempts += 1;
+            if attempts == SILENT_ATTEMPTS {
+                on_wait();
             }
-            None => None,
-        };
-        if let Some(problem) = problem {
-            return refuse(problem);
+            lock.try_upgrade();
+            earlier = inspect()?;
+        }
+
+        let mut moved = None;
+        if let Some(earlier) = earlier.take_if(|earlier| earlier.must_move) {
+            moved = Some(move_results(directory, &earlier.manifest)?);
+        }
+        let earlier = earlier.map(|earlier| earlier.manifest);
+        record_sweep(directory, sweep, &stored_plan, access, earlier)?;
+        if access.is_shard() && !lock.is_shared() {
+            lock.share();
         }
 
         // A sweep may reuse the runs of `lbsim run`, which must then last as long as its own runs.
         let retention = Retention::for_verb(sweep.inputs.verb);
         if retention == Retention::Permanent {
-            for path in &journals {
-                journal::make_permanent(path)?;
+            for path in journal::list(directory)? {
+                journal::make_permanent(&path)?;
             }
         }
 
-        // A shard or an interrupted command writes no final manifest. Record new inputs now, so that
-        // `read` cannot return the results of earlier inputs.
-        let metrics: Vec<_> = access.metrics.iter().map(|metric| metric.name).collect();
-        let is_recorded = previous["engine"] == ENGINE
-            && has_inputs(&previous, &sweep.inputs)
-            && (is_final(&previous) || manifest_metrics(&previous) == metrics);
-        if !is_recorded {
-            let initial = InitialManifest {
-                tool: TOOL,
-                engine: ENGINE,
-                inputs: &sweep.inputs,
-                metrics,
-                is_shard: access.is_shard(),
-                files: manifest_files(&previous),
-            };
-            write_manifest(directory, &initial)?;
-        }
         Ok(Self {
             path: directory.to_owned(),
             shard: access.shard,
+            target: access.target,
             retention,
+            stored_plan,
+            moved,
+            saved: None,
             stale_journals: Vec::new(),
             reused_runs: 0,
             _lock: lock,
@@ -149,6 +123,11 @@ impl ResultsDir {
         &self.path
     }
 
+    /// Returns the earlier results that [`Self::open`] has moved, if any.
+    pub const fn moved(&self) -> Option<&MovedResults> {
+        self.moved.as_ref()
+    }
+
     /// Returns how many runs [`Self::resume`] did not simulate, because a journal had their result.
     pub const fn reused_runs(&self) -> u64 {
         self.reused_runs
@@ -158,7 +137,8 @@ impl ResultsDir {
     ///
     /// # Errors
     /// Fails like [`Journal::create`].
-    pub fn create_journal(&self) -> Result<Journal, StoreError> {
+    pub fn create_journal(&mut self) -> Result<Journal, StoreError> {
+        self.saved = None;
         Journal::create(&self.path, self.retention)
     }
 
@@ -166,8 +146,36 @@ impl ResultsDir {
     ///
     /// # Errors
     /// Fails like [`SavedRuns::read`].
-    pub fn find_missing(&self, plan: &Plan) -> Result<Vec<RunId>, StoreError> {
-        Ok(self.read_successful(plan)?.1)
+    pub fn find_missing(&mut self, plan: &Plan) -> Result<Vec<RunId>, StoreError> {
+        let saved = self.take_saved(plan)?;
+        let own_runs = self.shard.run_ids(plan);
+        let missing = own_runs
+            .filter(|id| !saved.runs.finished.contains_key(id))
+            .collect();
+        self.saved = Some(saved);
+        Ok(missing)
+    }
+
+    /// Copies the missing runs that other directories have. It looks in `others`, in the
+    /// subdirectories, and also in the sibling directories if lbsim has chosen this directory.
+    ///
+    /// # Errors
+    /// Fails if a journal of this directory cannot be read or written.
+    pub fn copy_missing(&mut self, plan: &Plan, others: &[PathBuf]) -> Result<(), StoreError> {
+        let mut sources = [others, &disk::list(&self.path)?].concat();
+        if let (Target::Default, Some(parent)) = (self.target, self.path.parent()) {
+            sources.extend(disk::list(parent).unwrap_or_default());
+        }
+        sources.retain(|source| *source != self.path);
+
+        let found = reuse::find_runs(plan, &self.find_missing(plan)?, &sources);
+        if !found.finished.is_empty() {
+            let mut saved = self.take_saved(plan)?;
+            self.create_journal()?.copy_runs(plan, &found)?;
+            saved.runs.finished.extend(found.finished);
+            self.saved = Some(saved);
+        }
+        Ok(())
     }
 
     /// Executes the runs of the shard that have no successful result yet, and saves each immediately.
@@ -182,7 +190,8 @@ impl ResultsDir {
     ) -> Result<Option<Runs>, ExecuteOrSaveError> {
         executor.check_details_fit(plan)?;
 
-        let (mut saved, missing) = self.read_successful(plan)?;
+        let missing = self.find_missing(plan)?;
+        let mut saved = self.take_saved(plan)?;
         self.stale_journals = saved.stale_journals;
         self.reused_runs = saved.runs.finished.len() as u64;
         executor.progress.add_reused(self.reused_runs);
@@ -199,72 +208,73 @@ impl ResultsDir {
         Ok(Some(saved.runs))
     }
 
-    /// Returns the saved runs of the shard that have succeeded, and the IDs of its other runs.
-    fn read_successful(&self, plan: &Plan) -> Result<(SavedRuns, Vec<RunId>), StoreError> {
-        let mut saved = SavedRuns::read(plan, &[&self.path], self.shard)?;
+    /// Returns the saved runs of the shard that have succeeded. Reads the journals only if necessary.
+    fn take_saved(&mut self, plan: &Plan) -> Result<SavedRuns, StoreError> {
+        if let Some(saved) = self.saved.take() {
+            return Ok(saved);
+        }
+        let mut saved = SavedRuns::read(plan, &[&self.path], |id| self.shard.contains(plan, id))?;
         saved.runs.finished.retain(|_, run| run.outcome.is_ok());
-        let own_runs = self.shard.run_ids(plan);
-        let missing = own_runs
-            .filter(|id| !saved.runs.finished.contains_key(id))
-            .collect();
-        Ok((saved, missing))
+        Ok(saved)
     }
 
-    /// Removes the journal files that [`Self::resume`] had no use for.
-    pub fn remove_stale_journals(&self) {
+    /// Writes the tables of `results`, the `reports` and the final manifest. Removes the files of earlier results,
+    /// and the journal files that [`Self::resume`] had no use for.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be written, or if the directory cannot be synced to disk.
+    pub fn finish(&self, results: &Results, reports: &Reports) -> Result<(), StoreError> {
+        let is_extended = self.target == Target::Saved;
+        write(&self.path, &self.stored_plan, results, reports, is_extended)?;
         remove_abandoned(self.stale_journals.iter());
+        Ok(())
     }
 }
 
-/// Returns whether the `entries` of a directory without a valid manifest come from another program.
-fn has_foreign_files(entries: &[PathBuf], journals: &[PathBuf]) -> bool {
-    // A journal shows that lbsim wrote the directory, even if the manifest is missing or damaged.
-    let has_journal = journals.iter().any(|path| journal::has_entries(path));
-    !has_journal && entries.iter().any(|path| !is_temporary(path))
-}
+/// Writes the manifest of `sweep`, unless the `earlier` one already describes it. A shard or an interrupted command
+/// writes no final manifest, and a reader must not mistake the earlier results for its results.
+fn record_sweep(
+    directory: &Path,
+    sweep: &Sweep,
+    plan: &StoredPlan,
+    access: Access<'_>,
+    earlier: Option<Manifest>,
+) -> Result<(), StoreError> {
+    let metrics = access.metrics.iter().map(|metric| metric.name.to_owned());
+    let mut manifest = Manifest::new(Build::default(), &sweep.inputs, metrics.collect(), plan);
+    manifest.is_shard = access.is_shard();
+    manifest.is_extended = access.target == Target::Saved;
 
-/// Returns why a command with the inputs `new` must not use a directory with results for the inputs
-/// `saved`, or `None` if the command may use it.
-fn find_conflict(saved: &Inputs, new: &Inputs, access: Access<'_>) -> Option<&'static str> {
-    if access.is_default && saved.source != new.source {
-        return Some("contains the results of another file");
+    if let Some(earlier) = earlier {
+        let has_same_metrics = earlier.is_finished() || earlier.metrics == manifest.metrics;
+        // While a study grows, its finished results still open, and the same options resume it.
+        let stays_readable = manifest.is_extended && earlier.is_finished() && !access.is_shard();
+        if stays_readable || has_same_metrics && earlier.has_same_runs(&manifest) {
+            return Ok(());
+        }
+        manifest.files = earlier.files;
     }
-    if access.is_shard() && !is_same_sweep(saved, new) {
-        return Some("contains the results of another sweep (the order of the options counts too)");
-    }
-
-    let sweep_name = |inputs: &Inputs| files::parse_table(inputs.sweep.as_ref()?).remove("name");
-    match sweep_name(saved) {
-        name if name == sweep_name(new) => None,
-        Some(_) => Some("contains the results of another sweep"),
-        None => Some("contains the results of a scenario"),
-    }
-}
-
-/// Returns whether two commands have the same options and the same file. The file counts as the
-/// same if either its path or its text is unchanged.
-fn is_same_sweep(a: &Inputs, b: &Inputs) -> bool {
-    let is_same_text = a.sweep == b.sweep && a.scenario == b.scenario;
-    a.changes == b.changes && (a.source == b.source || is_same_text)
+    manifest.write(directory, plan)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
     use std::sync::Barrier;
     use std::thread;
 
     use super::*;
     use crate::fixtures;
-    use crate::store::check_inputs_unchanged;
+    use crate::store::read;
 
     const SHARD: Access<'_> = Access {
         shard: Shard { index: 0, count: 2 },
-        is_default: false,
+        target: Target::Out,
         metrics: &[],
+        has_experiments: false,
     };
 
     #[test]
-    #[cfg_attr(not(unix), ignore = "needs Unix")]
     fn only_shards_share_a_directory() {
         let directory = tempfile::tempdir().expect("a folder");
         let sweep = fixtures::sweep();
@@ -275,29 +285,57 @@ mod tests {
             (whole, SHARD, true),
             (whole, whole, true),
         ] {
-            let mut held =
-                Some(ResultsDir::open(directory.path(), &sweep, first, || {}).expect("ours"));
-            drop(ResultsDir::open(directory.path(), &sweep, second, || held = None).expect("ours"));
-            assert_eq!(held.is_none(), waits, "{first:?}, {second:?}");
+            let held = RefCell::new(ResultsDir::open(directory.path(), &sweep, first, || {}).ok());
+            let release = || drop(held.take());
+            drop(ResultsDir::open(directory.path(), &sweep, second, release).expect("ours"));
+            assert_eq!(held.borrow().is_none(), waits, "{first:?}, {second:?}");
         }
     }
 
     #[test]
-    #[cfg_attr(not(unix), ignore = "needs Unix")]
-    fn an_exclusive_lock_waits_for_a_shard_that_has_brought_new_inputs() {
+    fn a_reader_writes_nothing_after_a_shard_has_brought_new_inputs() {
         let directory = tempfile::tempdir().expect("a folder");
         let mut sweep = fixtures::sweep();
-        let inputs = sweep.inputs.clone();
-        drop(ResultsDir::open(directory.path(), &sweep, SHARD, || {}).expect("ours"));
-        let mut lock = Lock::acquire(directory.path(), true, || {});
-        assert!(check_inputs_unchanged(directory.path(), &inputs).is_ok());
+        let mut whole =
+            ResultsDir::open(directory.path(), &sweep, Access::default(), || {}).expect("ours");
+        whole
+            .resume(&sweep.plan, &Executor::new(Some(1)))
+            .expect("simulated");
+        drop(whole);
+        let saved = read(&[directory.path()], &[], || {}).expect("all runs");
 
         sweep.inputs.details = true;
         let mut shard = ResultsDir::open(directory.path(), &sweep, SHARD, || {}).ok();
         assert!(shard.is_some());
-        lock.make_exclusive(|| shard = None);
+        let written = saved.complete(|| unreachable!(), || unreachable!(), || shard = None);
         assert!(shard.is_none());
-        assert!(check_inputs_unchanged(directory.path(), &inputs).is_err());
+        assert!(written.is_err_and(|error| error.to_string().contains("another sweep")));
+    }
+
+    /// All shards of a batch find the results of another engine, but only one may move them. The others must not
+    /// wait until that shard has ended.
+    #[test]
+    fn shards_that_start_together_move_earlier_results_once() {
+        const SHARDS: usize = 4;
+        let directory = tempfile::tempdir().expect("a folder");
+        let manifest = r#"{ "tool": "lbsim", "engine": "0.0.1 0", "files": ["runs.csv"] }"#;
+        fs::write(directory.path().join("manifest.json"), manifest).expect("written");
+        fs::write(directory.path().join("runs.csv"), "old").expect("written");
+
+        let sweep = fixtures::sweep();
+        let all_are_open = Barrier::new(SHARDS);
+        thread::scope(|scope| {
+            for _ in 0..SHARDS {
+                scope.spawn(|| {
+                    let _shard = ResultsDir::open(directory.path(), &sweep, SHARD, || {});
+                    all_are_open.wait();
+                });
+            }
+        });
+
+        let moved = fs::read_to_string(directory.path().join("previous-1/runs.csv"));
+        assert_eq!(moved.expect("moved"), "old");
+        assert!(!directory.path().join("previous-2").exists());
     }
 
     /// A batch system can start several shards at the same moment, and all of them open the

@@ -184,20 +184,25 @@ pub fn has_entries(path: &Path) -> bool {
     read(path, |_, _| has_entries = true).is_ok() && has_entries
 }
 
-/// Returns the JSON value in the first line of a journal file, or `None` if that line is damaged or
-/// cannot be read.
-pub(crate) fn read_first_value(path: &Path) -> Option<String> {
-    let mut reader = BufReader::new(File::open(path).ok()?);
-    let mut line = Vec::new();
-    reader.read_until(b'\n', &mut line).ok()?;
-    parse_line(&line).map(|(_, value)| value.to_owned())
-}
-
 /// Calls `visit` with the key and the JSON value of each intact line of a journal file.
 ///
 /// # Errors
 /// Fails if the file cannot be opened or read.
 pub fn read(path: &Path, mut visit: impl FnMut(&str, &str)) -> Result<(), StoreError> {
+    read_selected(
+        path,
+        |key| Some(key.to_owned()),
+        |key, value| visit(&key, value),
+    )
+}
+
+/// Like [`read`], but visits only the lines for whose key `select` returns something. The other lines
+/// are skipped without computing their checksums.
+pub(crate) fn read_selected<T>(
+    path: &Path,
+    select: impl Fn(&str) -> Option<T>,
+    mut visit: impl FnMut(T, &str),
+) -> Result<(), StoreError> {
     let mut reader = BufReader::new(File::open(path).map_err(io_error("read", path))?);
     let mut line = Vec::new();
 
@@ -209,8 +214,11 @@ pub fn read(path: &Path, mut visit: impl FnMut(&str, &str)) -> Result<(), StoreE
         if length == 0 {
             return Ok(());
         }
-        if let Some((key, value)) = parse_line(&line) {
-            visit(key, value);
+        if let Some(key) = line.split(|byte| *byte == b'"').nth(1)
+            && let Some(selected) = select(&String::from_utf8_lossy(key))
+            && let Some((_, value)) = parse_line(&line)
+        {
+            visit(selected, value);
         }
     }
 }

@@ -1,116 +1,260 @@
-//! Reads the results of an earlier command: plans its inputs again, and finds the runs in the journals.
+//! Reads the results of an earlier command, which may come from any release.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
-use sim_core::metrics::metric;
 use sim_core::util::format::{group_digits, pluralize};
 
-use super::manifest::{
-    TOOL, has_inputs, is_finished, manifest_inputs, manifest_metrics, read_manifest,
-};
-use super::saved_runs::{SavedRuns, describe_other_engines};
-use crate::plan::Shard;
-use crate::plan::identity::ENGINE;
+use super::journal::{Journal, Retention};
+use super::lock::Lock;
+use super::manifest::Manifest;
+use super::migration;
+use super::previous::{MovedResults, move_files};
+use super::saved_runs::SavedRuns;
+use super::stored_plan::{StoredPlan, find_metrics};
+use super::write::{Reports, write};
+use crate::execute::Runs;
+use crate::plan::identity::{Build, scenario_id};
+use crate::plan::{Keep, Plan};
 use crate::results::Results;
-use crate::study::load::Loader;
-use crate::sweep::{Sweep, SweepErrors};
+use crate::study::load::{FileRecords, Loader};
+use crate::sweep::Inputs;
 use crate::util::error::StoreError;
 
-/// Reads the results of one scenario or sweep, whose runs may be spread over several directories.
-///
-/// # Errors
-/// Fails if a directory has no readable results, if the directories come from different inputs, if
-/// an incompatible build of lbsim wrote them, or if runs are missing.
-pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, StoreError> {
-    let results = read_results(directories, custom);
-    // The results of another version can fail in any of these ways, so report the version as the cause.
-    if results.is_err() {
-        for directory in directories {
-            check_version(directory).map_err(StoreError::Refused)?;
-        }
-    }
-    results
+/// The results in one or more directories. The first directory receives any files that are written.
+pub struct SavedResults {
+    /// The results, as they were saved.
+    pub results: Results,
+    directory: PathBuf,
+    manifest: Manifest,
+    stored_plan: StoredPlan,
+    plan: Plan,
+    /// The runs that only the other directories have.
+    merged_runs: Runs,
 }
 
-/// Fails if the manifest of `directory` comes from another version of lbsim or of its engine.
-fn check_version(directory: &Path) -> Result<(), UserError> {
-    let manifest = read_manifest(directory);
-    let engine = match manifest["engine"].as_str() {
-        Some(engine) if manifest["tool"] == TOOL && engine != ENGINE => engine.escape_debug(),
-        _ => return Ok(()),
+/// The command whose results a directory holds.
+#[derive(Clone, Debug)]
+pub struct SavedCommand {
+    /// The build that has executed the command.
+    pub build: Build,
+    /// Its files and options.
+    pub inputs: Inputs,
+    /// The names of the metrics of `--metric`.
+    pub metrics: Vec<String>,
+}
+
+/// Returns the command whose results `directories` hold, even if that command has not finished.
+///
+/// # Errors
+/// Fails if a directory has no readable manifest, or if the directories come from different inputs or engines.
+pub fn read_command(directories: &[&Path]) -> Result<SavedCommand, StoreError> {
+    let manifest = read_manifests(directories)?.swap_remove(0);
+    Ok(SavedCommand {
+        inputs: manifest.inputs(directories[0])?,
+        build: manifest.build,
+        metrics: manifest.metrics,
+    })
+}
+
+/// Reads the results of one scenario or sweep, whose runs may be spread over several directories. Changes no
+/// file. If another command is writing to the first directory, calls `on_wait` and waits.
+///
+/// # Errors
+/// Fails if a directory has no readable results, if the directories come from different inputs or engines,
+/// or if runs are missing.
+pub fn read(
+    directories: &[&Path],
+    custom: &[CustomPolicy],
+    on_wait: impl FnOnce(),
+) -> Result<SavedResults, StoreError> {
+    let directory = directories[0];
+    let _lock = Lock::for_reading(directory, on_wait);
+    let manifests = read_manifests(directories)?;
+    let manifest = &manifests[0];
+    let refuse = |cause: String| manifest.refuse(directory, &cause);
+
+    let inputs = manifest.inputs(directory)?;
+    let stored_plan = migration::read_plan(directories, &manifests, &inputs, custom)?;
+    let plan = stored_plan
+        .restore(&inputs.records, custom)
+        .map_err(refuse)?;
+
+    let own_runs = SavedRuns::read(&plan, &[directory], |_| true)?.runs;
+    let mut runs = own_runs.clone();
+    if directories.len() > 1 {
+        // Read all directories together, so that runs which contradict each other are noticed.
+        runs = SavedRuns::read(&plan, directories, |_| true)?.runs;
+    }
+    let missing = plan.run_count() - runs.finished.len() as u64;
+    if missing > 0 {
+        return Err(refuse_missing_runs(directory, &manifests, missing, &plan));
+    }
+
+    let results = Results {
+        build: manifest.build.clone(),
+        inputs,
+        extra_metrics: find_metrics(&manifest.metrics).map_err(refuse)?,
+        ..stored_plan.collect(&plan, &runs).map_err(refuse)?
+    };
+    runs.finished
+        .retain(|id, run| match own_runs.finished.get(id) {
+            Some(own) => own.outcome.is_err() && run.outcome.is_ok(),
+            None => true,
+        });
+    Ok(SavedResults {
+        results,
+        directory: directory.to_owned(),
+        manifest: manifest.clone(),
+        stored_plan,
+        plan,
+        merged_runs: runs,
+    })
+}
+
+/// Returns the manifest of each directory. Fails unless they all describe the same runs.
+fn read_manifests(directories: &[&Path]) -> Result<Vec<Manifest>, StoreError> {
+    let mut manifests = Vec::new();
+    for directory in directories {
+        manifests.push(Manifest::read(directory)?);
+    }
+
+    let first = &manifests[0];
+    for (directory, other) in directories.iter().zip(&manifests).skip(1) {
+        let both = format!(
+            "`{}` and `{}`",
+            directories[0].display(),
+            directory.display()
+        );
+        let error = if first.build.engine != other.build.engine {
+            UserError::new(format!("{both} contain results of different engines"))
+                .with_note(format!(
+                    "they come from {} and {}",
+                    first.build, other.build
+                ))
+                .with_help("run all shards with the same build")
+        } else if !first.has_same_runs(other) {
+            UserError::new(format!(
+                "{both} contain results of different sweeps or settings"
+            ))
+            .with_help("pass several directories only to merge the shards of one command")
+        } else {
+            continue;
+        };
+        return Err(StoreError::Refused(
+            error.with_file(directories[0].display()),
+        ));
+    }
+    Ok(manifests)
+}
+
+/// Returns the error for a `directory` that lacks `missing` of the runs of `plan`.
+fn refuse_missing_runs(
+    directory: &Path,
+    manifests: &[Manifest],
+    missing: u64,
+    plan: &Plan,
+) -> StoreError {
+    let (cause, help) = if manifests.iter().any(|manifest| manifest.is_shard) {
+        (
+            "not all shards have finished",
+            "run the other shards, or repeat the command of a shard without --shard",
+        )
+    } else if manifests[0].is_finished() {
+        (
+            "the runs are in other directories, or their journal was deleted",
+            "name all directories of the sweep, or run it again",
+        )
+    } else {
+        (
+            "the command was interrupted",
+            "run it again, which reuses the finished runs",
+        )
     };
 
     let directory = directory.display();
-    let problem =
-        format!("`{directory}` was written by lbsim {engine}, but this is lbsim {ENGINE}");
-    Err(UserError::new(problem)
+    let total = pluralize(plan.run_count(), "run");
+    let problem = format!(
+        "`{directory}` is missing {} of {total}",
+        group_digits(missing)
+    );
+    let mut error = UserError::new(problem)
         .with_file(directory)
-        .with_help("use that version, or repeat the original command to simulate the runs again"))
+        .with_note(cause);
+    let build = &manifests[0].build;
+    if !build.is_current() {
+        error = error.with_note(build.contrast_with_current()).with_note(
+            "only that build can add the missing runs, and this one would simulate all runs",
+        );
+    }
+    StoreError::Refused(error.with_help(help))
 }
 
-/// Like [`read`], but does not check whether another version of lbsim has caused an error.
-fn read_results(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, StoreError> {
-    let directory = directories[0].display();
-    let describe =
-        |problem: &str| UserError::new(format!("`{directory}` {problem}")).with_file(&directory);
-    let refused = |problem: &str| StoreError::Refused(describe(problem));
+impl SavedResults {
+    /// Returns whether the first directory has all runs, its tables and its final manifest. Shards and stopped
+    /// commands do not write the last two.
+    pub fn is_complete(&self) -> bool {
+        self.manifest.is_finished() && self.merged_runs.finished.is_empty()
+    }
 
-    let manifest = read_manifest(directories[0]);
-    let Some(inputs) = manifest_inputs(&manifest) else {
-        return Err(refused(
-            "contains no results of `lbsim run` or `lbsim sweep`",
-        ));
-    };
-    for other in &directories[1..] {
-        if !has_inputs(&read_manifest(other), &inputs) {
-            return Err(refused(&format!(
-                "and `{}` contain results of different sweeps or settings",
-                other.display()
-            )));
+    /// Returns whether this program would simulate exactly these runs again, with the logs that `loader` finds now.
+    pub fn is_reproducible(&self, loader: &Loader) -> bool {
+        let mut records = FileRecords::default();
+        for spec in &self.plan.specs {
+            let Ok(trace) = loader.digest_trace(&spec.scenario, &mut records) else {
+                return false;
+            };
+            if scenario_id(&spec.scenario, trace.as_deref()) != Keep::Metrics.trim_id(&spec.id) {
+                return false;
+            }
         }
+        true
     }
 
-    let loader = Loader::new(Path::new(""), custom);
-    let sweep = Sweep::restore(inputs, loader).map_err(|SweepErrors { errors, .. }| {
-        let error = errors.first().map(ToString::to_string).unwrap_or_default();
-        refused(&format!(
-            "was written by an incompatible build of lbsim: {error}"
-        ))
-    })?;
+    /// Locks the first directory, [completes](Self::is_complete) it, and then calls `update`, which can change
+    /// further files. `reports` returns the reports on [`Self::results`]. If another command is using the directory,
+    /// calls `on_wait` and waits. Returns the earlier tables that it has moved, if any.
+    ///
+    /// # Errors
+    /// Fails if another sweep has started in the directory, if a file cannot be written, or if `update` fails.
+    pub fn complete(
+        &self,
+        reports: impl FnOnce() -> Reports,
+        update: impl FnOnce() -> Result<(), StoreError>,
+        on_wait: impl FnOnce(),
+    ) -> Result<Option<MovedResults>, StoreError> {
+        let directory = &self.directory;
+        let _lock = Lock::for_writing(directory, false, on_wait);
+        let manifest = Manifest::read(directory)?;
+        if !manifest.has_same_runs(&self.manifest) {
+            let directory = directory.display();
+            let problem =
+                format!("another sweep has started in `{directory}`, so no file was written");
+            return Err(StoreError::Refused(
+                UserError::new(problem).with_file(directory),
+            ));
+        }
 
-    let plan = &sweep.plan;
-    let runs = SavedRuns::read(plan, directories, Shard::ALL)?.runs;
-    let missing = runs.missing(plan).len() as u64;
-    if missing > 0 {
-        let total = pluralize(plan.run_count(), "run");
-        let is_shard = |directory: &&Path| read_manifest(directory)["is_shard"] == true;
-        let (cause, help) = if directories.iter().any(is_shard) {
-            (
-                "not all shards have finished",
-                "run the other shards, or repeat the command of a shard without --shard",
-            )
-        } else if is_finished(directories[0]) {
-            (
-                "the runs are in other directories, or their journal was deleted",
-                "name all directories of the sweep, or run it again",
-            )
-        } else {
-            (
-                "the command was interrupted",
-                "run it again, which reuses the finished runs",
-            )
-        };
-        let error = describe(&format!("is missing {} of {total}", group_digits(missing)))
-            .with_note(describe_other_engines(directories)?.unwrap_or_else(|| cause.to_owned()))
-            .with_help(help);
-        return Err(StoreError::Refused(error));
+        if !self.merged_runs.finished.is_empty() {
+            let journal = Journal::create(directory, Retention::Permanent)?;
+            journal.copy_runs(&self.plan, &self.merged_runs)?;
+        }
+        let mut moved = None;
+        if !manifest.is_finished() {
+            // Shards leave the tables of an earlier command, which only the same engine could write again.
+            if !manifest.build.is_current() && !manifest.files.is_empty() {
+                moved = Some(move_files(directory, &manifest, &[])?);
+            }
+            write(
+                directory,
+                &self.stored_plan,
+                &self.results,
+                &reports(),
+                manifest.is_extended,
+            )?;
+        }
+        update()?;
+        Ok(moved)
     }
-
-    let metric_names = manifest_metrics(&manifest);
-    Ok(Results {
-        extra_metrics: metric_names.into_iter().filter_map(metric).collect(),
-        ..Results::new(&sweep, &runs)
-    })
 }

@@ -1,23 +1,13 @@
 //! Saves finished runs as the entries of a journal, and finds the runs of a plan in journals.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
-use serde::{Deserialize, Serialize};
 use sim_core::UserError;
-use sim_core::config::Scenario;
-use sim_core::metrics::METRICS;
-use sim_core::metrics::incident::{IncidentResult, Timeline};
-use sim_core::metrics::run_metrics::RunMetrics;
-use sim_core::util::format::pluralize;
 
-use super::journal::{Journal, Retention, list, read, read_first_value};
-use crate::execute::{Cost, ExecuteError, Executor, Run, Runs};
-use crate::plan::identity::ENGINE;
-use crate::plan::{Job, Keep, Plan, RunId, Shard};
+use super::journal::{Journal, Retention, list, read_selected};
+use super::stored_run::StoredRun;
+use crate::execute::{ExecuteError, Executor, Run, Runs};
+use crate::plan::{Plan, RunId};
 use crate::util::error::StoreError;
 
 /// The runs of a plan that earlier commands have saved.
@@ -40,43 +30,32 @@ pub enum ExecuteOrSaveError {
     Store(#[from] StoreError),
 }
 
-/// A finished run, in the form in which it is saved to a journal file.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct StoredRun {
-    /// The [`ENGINE`] that simulated the run. The key depends on the engine, but does not reveal it.
-    engine: String,
-    outcome: Result<RunMetrics, String>,
-    cost: Cost,
-    /// The full result with time series, serialized with `postcard` and encoded in Base64. `None`
-    /// if the run kept only its metrics.
-    details: Option<String>,
-    timeline: Option<Timeline>,
-}
-
 impl SavedRuns {
-    /// Loads the saved runs of a shard of `plan` from the journals in `directories`. Skips malformed
-    /// runs, so that they are executed again.
+    /// Loads the runs of `plan` that `is_wanted` selects from the journals in `directories`. Skips
+    /// malformed runs, so that they are executed again.
     ///
     /// # Errors
     /// Fails if a journal cannot be read, or if two journals have different results for the same
     /// run.
-    pub fn read(plan: &Plan, directories: &[&Path], shard: Shard) -> Result<Self, StoreError> {
+    pub fn read(
+        plan: &Plan,
+        directories: &[&Path],
+        is_wanted: impl Fn(RunId) -> bool,
+    ) -> Result<Self, StoreError> {
         let find_run = plan.run_finder();
+        let select = |key: &str| find_run(key).filter(|id| is_wanted(*id));
 
         let mut saved = Self::default();
-        // The callback of `read` cannot fail, so it saves a conflict for later.
+        // The callback of `read_selected` cannot fail, so it saves a conflict for later.
         let mut conflict = None;
         for directory in directories {
             for path in list(directory)? {
                 let count_before = saved.runs.finished.len();
-                read(&path, |key, value| {
-                    if let Some(id) = find_run(key)
-                        && shard.contains(plan, id)
-                        && let Some(run) = StoredRun::decode(value, plan, id)
-                    {
+                read_selected(&path, select, |id, value| {
+                    if let Some(run) = StoredRun::decode(value, plan, id) {
                         let is_consistent = saved.add(id, run);
                         if !is_consistent {
-                            conflict = Some((key.to_owned(), path.clone()));
+                            conflict = Some((plan.run_key(id), path.clone()));
                         }
                     }
                 })?;
@@ -109,6 +88,14 @@ impl SavedRuns {
 }
 
 impl Journal {
+    /// Appends `runs` of `plan` that come from another directory.
+    pub(super) fn copy_runs(&self, plan: &Plan, runs: &Runs) -> Result<(), StoreError> {
+        for (id, run) in &runs.finished {
+            self.append(&plan.run_key(*id), &StoredRun::new(run))?;
+        }
+        self.flush()
+    }
+
     /// Executes the runs `ids` of `plan`, and appends each run as soon as it has finished. Returns
     /// `None` if the executor was stopped.
     ///
@@ -142,125 +129,4 @@ fn conflict_error(key: &str, path: &Path) -> UserError {
          build of lbsim",
     )
     .with_help("delete the file with the wrong result")
-}
-
-/// Returns a message that counts the runs of other engines in `directories`, or `None` if there are
-/// no such runs.
-///
-/// # Errors
-/// Fails if a journal cannot be read.
-pub fn describe_other_engines(directories: &[&Path]) -> Result<Option<String>, StoreError> {
-    /// The only field of a [`StoredRun`] that every version must be able to read.
-    #[derive(Deserialize)]
-    struct Origin {
-        engine: String,
-    }
-
-    let mut runs_by_engine = BTreeMap::<String, u64>::new();
-    for directory in directories {
-        for path in list(directory)? {
-            // One process writes the whole file, so all its runs come from the same engine.
-            if let Some(value) = read_first_value(&path)
-                && let Ok(Origin { engine }) = serde_json::from_str(&value)
-                && engine != ENGINE
-            {
-                let count = runs_by_engine.entry(engine).or_default();
-                read(&path, |_, _| *count += 1)?;
-            }
-        }
-    }
-    if runs_by_engine.is_empty() {
-        return Ok(None);
-    }
-
-    let mut counts = Vec::new();
-    for (engine, count) in runs_by_engine {
-        let runs = pluralize(count, "saved run");
-        counts.push(format!("{runs} of lbsim {}", engine.escape_debug()));
-    }
-    let ignored = counts.join(" and ");
-    Ok(Some(format!(
-        "ignoring {ignored}, because this is lbsim {ENGINE}, which has another engine"
-    )))
-}
-
-/// Returns whether each list in `metrics` has the length that a run of `scenario` gives it.
-fn has_all_values(metrics: &RunMetrics, scenario: &Scenario) -> bool {
-    let mut scopes = metrics.kinds.iter().chain([metrics]);
-    metrics.kinds.len() == scenario.kind_names().count()
-        && scopes.all(|scope| scope.metrics.len() == METRICS.len())
-        && metrics.incident.as_deref().is_none_or(is_complete_incident)
-}
-
-/// Returns whether `metrics` comes with a baseline if and only if `job` simulates one. The key of a
-/// run does not tell, and a league measures the same scenario without its baseline.
-fn has_baseline_of(metrics: &RunMetrics, job: &Job) -> bool {
-    let incident = metrics.incident.as_deref();
-    incident.is_none_or(|incident| incident.baseline.is_some() == job.has_baseline)
-}
-
-/// Returns whether `incident` has its whole timeline, and a count of bad requests for each limit.
-fn is_complete_incident(incident: &IncidentResult) -> bool {
-    let spans = [
-        &incident.before,
-        &incident.during,
-        &incident.afterward,
-        incident.unaffected(),
-    ];
-    spans
-        .iter()
-        .all(|requests| requests.bad.len() >= incident.limits.len())
-        && is_complete_timeline(&incident.timeline)
-}
-
-/// Returns whether `timeline` has each of its values for each interval.
-const fn is_complete_timeline(timeline: &Timeline) -> bool {
-    let intervals = timeline.requests.len();
-    timeline.errors.len() == intervals && timeline.p99_ns.len() == intervals
-}
-
-impl StoredRun {
-    /// Parses the JSON of a journal entry as the run `id` of `plan`. Returns `None` if the entry is
-    /// malformed, or lacks something that the plan needs.
-    pub(crate) fn decode(json: &str, plan: &Plan, id: RunId) -> Option<Run> {
-        let stored: Self = serde_json::from_str(json).ok()?;
-        if !stored.timeline.iter().all(is_complete_timeline) {
-            return None;
-        }
-
-        let mut details = None;
-        if let Ok(metrics) = &stored.outcome {
-            let spec = plan.spec(id);
-            if !has_all_values(metrics, &spec.scenario) || !has_baseline_of(metrics, &spec.job) {
-                return None;
-            }
-            if plan.needs.keep != Keep::Metrics {
-                let bytes = STANDARD_NO_PAD.decode(stored.details?).ok()?;
-                details = Some(Arc::new(postcard::from_bytes(&bytes).ok()?));
-            }
-        }
-
-        Some(Run {
-            replication: id.replication,
-            outcome: stored.outcome,
-            details,
-            timeline: stored.timeline,
-            cost: stored.cost,
-        })
-    }
-
-    /// Prepares a finished run for storage.
-    fn new(run: &Run) -> Self {
-        let details = run.details.as_deref().map(|details| {
-            STANDARD_NO_PAD
-                .encode(postcard::to_allocvec(details).expect("results are serializable"))
-        });
-        Self {
-            engine: ENGINE.to_owned(),
-            outcome: run.outcome.clone(),
-            cost: run.cost,
-            details,
-            timeline: run.timeline.clone(),
-        }
-    }
 }

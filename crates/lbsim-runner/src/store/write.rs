@@ -3,75 +3,82 @@
 use std::fs;
 use std::path::Path;
 
-use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
-use super::manifest::{MANIFEST, Manifest, TOOL, manifest_files, read_manifest, write_manifest};
+use super::manifest::{MANIFEST, Manifest};
+use super::originals::name_original;
+use super::stored_plan::StoredPlan;
 use super::tables;
-use crate::plan::identity::{COMMIT, ENGINE};
 use crate::results::Results;
 use crate::util::disk::{self, is_temporary, remove_abandoned, write_atomically};
 use crate::util::error::{StoreError, io_error};
 
-/// Writes all tables and the final manifest, and removes files that are left over from earlier commands.
-/// The caller must hold the [`Lock`](super::Lock) of `directory`.
+/// The files that follow from the analysis of some results.
+pub struct Reports {
+    /// The name and the content of each file.
+    pub files: Vec<(&'static str, Vec<u8>)>,
+    /// The names of the metrics on the screen.
+    pub shown_metrics: Vec<&'static str>,
+    /// Whether a file has the experiments of `--why`.
+    pub has_experiments: bool,
+}
+
+/// Writes all tables, the `reports` and the final manifest, and removes files that are left over from earlier commands.
+/// `results` are the runs of `plan`, and `is_extended` is [`Manifest::is_extended`].
 ///
-/// `reports` holds the name and the content of each additional file to write. The fields of `extra`
-/// are added to the manifest.
-///
-/// # Errors
-/// Fails if a file cannot be written, or if the directory cannot be synced to disk.
-pub fn write(
+/// The caller must hold the exclusive lock of `directory`.
+pub(super) fn write(
     directory: &Path,
+    plan: &StoredPlan,
     results: &Results,
-    reports: &[(&str, Vec<u8>)],
-    extra: impl Serialize,
+    reports: &Reports,
+    is_extended: bool,
 ) -> Result<(), StoreError> {
-    let previous = read_manifest(directory);
+    let earlier_files = Manifest::read(directory)?.files;
+    // These belong to the earlier results, and must not be put back in place of the new reports.
+    for name in &earlier_files {
+        let _ = fs::remove_file(directory.join(name_original(name)));
+    }
 
     let mut files = write_tables(directory, results)?;
-    write_reports(directory, reports)?;
-    files.extend(reports.iter().map(|(name, _)| (*name).to_owned()));
+    write_reports(directory, &reports.files)?;
+    files.extend(reports.files.iter().map(|(name, _)| (*name).to_owned()));
     files.push(MANIFEST.to_owned());
 
-    let manifest = Manifest {
-        tool: TOOL,
-        version: env!("CARGO_PKG_VERSION"),
-        engine: ENGINE,
-        commit: COMMIT,
-        name: &results.name,
-        policies: results.policies(),
-        axes: &results.axes,
-        metrics: results
-            .extra_metrics
-            .iter()
-            .map(|metric| metric.name)
-            .collect(),
-        seed: results.points.first().map(|point| point.scenario.seed),
-        points: results.points.len(),
-        replications: results.points.iter().map(|point| point.runs.len()).max(),
-        runs: results.distinct_runs,
-        failed: results.failed_runs(),
-        inputs: &results.inputs,
-        files: &files,
-        extra,
-    };
-    write_manifest(directory, &manifest)?;
+    let metrics = results.extra_metrics.iter();
+    let metrics = metrics.map(|metric| metric.name.to_owned()).collect();
+    let mut manifest = Manifest::new(results.build.clone(), &results.inputs, metrics, plan);
+    manifest.files = files;
+    manifest.is_extended = is_extended;
+    manifest.has_experiments = reports.has_experiments;
+    manifest.summary = summarize(results, reports);
+    manifest.write(directory, plan)?;
 
-    remove_other_files(directory, &previous, &files);
+    for name in &earlier_files {
+        if !manifest.files.contains(name) {
+            let _ = fs::remove_file(directory.join(name));
+        }
+    }
     let entries = disk::list(directory).unwrap_or_default();
     remove_abandoned(entries.iter().filter(|path| is_temporary(path)));
 
     disk::sync(directory).map_err(io_error("flush", directory))
 }
 
-/// Removes the files that `manifest` lists, except for the manifest itself and the files in `kept`.
-fn remove_other_files(directory: &Path, manifest: &Value, kept: &[String]) {
-    for name in manifest_files(manifest) {
-        if name != MANIFEST && kept.iter().all(|file| file != name) {
-            let _ = fs::remove_file(directory.join(name));
-        }
-    }
+/// Returns the fields that only the manifest of finished results has.
+fn summarize(results: &Results, reports: &Reports) -> Map<String, Value> {
+    let summary = json!({
+        "name": results.name,
+        "policies": results.policies(),
+        "axes": results.axes,
+        "shown_metrics": reports.shown_metrics,
+        "seed": results.points.first().map(|point| point.scenario.seed),
+        "points": results.points.len(),
+        "replications": results.replications(),
+        "runs": results.distinct_runs,
+        "failed": results.failed_runs(),
+    });
+    serde_json::from_value(summary).expect("an object")
 }
 
 /// Writes the tables and returns their file names.
@@ -84,13 +91,13 @@ fn write_tables(directory: &Path, results: &Results) -> Result<Vec<String>, Stor
     Ok(names)
 }
 
-/// Writes or replaces files in a results directory. `reports` holds the name and the content of
+/// Writes or replaces files in a results directory. `files` holds the name and the content of
 /// each file.
 ///
 /// # Errors
 /// Fails if a file cannot be written.
-pub fn write_reports(directory: &Path, reports: &[(&str, Vec<u8>)]) -> Result<(), StoreError> {
-    for (name, content) in reports {
+pub fn write_reports(directory: &Path, files: &[(&str, Vec<u8>)]) -> Result<(), StoreError> {
+    for (name, content) in files {
         write_atomically(&directory.join(name), |file| file.write_all(content))?;
     }
     Ok(())

@@ -6,6 +6,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use serde::{Deserialize, Serialize};
 use sim_core::config::{
     BALANCER_KEYS, Design, FaultKind, PolicyConfig, Scenario, is_ignored_by_proxies, is_in_tables,
 };
@@ -17,7 +18,7 @@ use sim_core::settings::units::parse_duration;
 use sim_core::settings::{Value, join, path_covers};
 use sim_core::util::time::Nanos;
 
-use super::keys::{DESIGN, KEYS, POLICY};
+use super::keys::{DESIGN, KEYS, POLICY, read_path, write_path};
 use super::leaves::{canonical_text, find, list_leaves};
 pub use super::prerequisites::SideEffect;
 use super::prerequisites::{Cause, FileWarning, Prerequisites};
@@ -64,7 +65,7 @@ fn is_derived(key: &KeyDoc) -> bool {
 
 /// What may surprise the user about the settings of one point of a sweep: keys that have no effect,
 /// and defaults that the results rely on.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SettingsAudit {
     /// The keys that the user has set but that have no effect on the simulated scenario, as far as they
     /// deserve a warning.
@@ -78,7 +79,8 @@ pub struct SettingsAudit {
     /// system or are computed from other keys.
     ///
     /// Keys without an effect on the scenario are left out. A key is listed even if the user has
-    /// set it.
+    /// set it. Many points have the same list, so a manifest stores it apart from the other fields.
+    #[serde(skip)]
     pub settings: Vec<Setting>,
     /// Present if the user has set a `length` for a trace that does not loop, and the trace file
     /// has a different length.
@@ -89,7 +91,7 @@ pub struct SettingsAudit {
 }
 
 /// A key that the user has set but that has no effect on the scenario of one sweep point.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IgnoredKey {
     /// The ignored scenario key, or the command-line option that sets the key.
     pub key: String,
@@ -112,7 +114,7 @@ impl IgnoredKey {
 
 /// A `duration` or a trace `length` that the user has set, and that differs from the real end of
 /// the trace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceMismatch {
     /// The duration or length that the user has set, in nanoseconds.
     pub explicit_ns: Nanos,
@@ -122,11 +124,12 @@ pub struct TraceMismatch {
 
 /// A key that affects the scenario of one sweep point, with its value and where the value comes
 /// from.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Setting {
     /// The dotted path of the key, such as `servers.0.backlog`.
     pub key: String,
     /// The key's entry in the scenario reference, with its default and its meaning.
+    #[serde(serialize_with = "write_path", deserialize_with = "read_path")]
     pub doc: &'static KeyDoc,
     /// The key's value in the syntax of `--set`. A table is shown as `on`, unless it selects one of
     /// several alternatives. It is then shown as the name of that alternative.

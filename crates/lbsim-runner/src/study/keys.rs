@@ -1,7 +1,10 @@
 //! The reference of all scenario keys, which `lbsim list keys` prints.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serializer};
 use sim_core::config::POLICIES;
 use sim_core::config::keys::reference;
 use sim_core::settings::overrides::split_key;
@@ -23,11 +26,28 @@ pub const DESIGN: &str = "design";
 /// The documentation of every scenario key, in the order of `lbsim list keys`.
 pub static KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Study>);
 
+/// The entries of [`KEYS`] by their paths.
+static KEY_BY_PATH: LazyLock<BTreeMap<&str, &KeyDoc>> =
+    LazyLock::new(|| KEYS.iter().rev().map(|key| (key.path, key)).collect());
+
 /// Returns the entry of [`KEYS`] for a dotted path such as `servers.0.speed`. Unlike [`is_declared`], this
 /// does not find the keys after `policy.NAME` or `faults.N.add`.
 pub fn find_key(path: &str) -> Option<&'static KeyDoc> {
-    let declared = declared_path(path);
-    KEYS.iter().find(|key| key.path == declared)
+    KEY_BY_PATH.get(&*declared_path(path)).copied()
+}
+
+/// Serializes an entry of [`KEYS`] as its path.
+pub(super) fn write_path<S: Serializer>(key: &KeyDoc, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(key.path)
+}
+
+/// Reads what [`write_path`] has written.
+pub(super) fn read_path<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<&'static KeyDoc, D::Error> {
+    let path = String::deserialize(deserializer)?;
+    let unknown = || D::Error::custom(format!("this program has no key `{}`", path.escape_debug()));
+    KEY_BY_PATH.get(&*path).copied().ok_or_else(unknown)
 }
 
 /// Returns a dotted path as [`KEYS`] spells it, with `N` in place of each index.

@@ -2,7 +2,7 @@
 //! and also their number, for the run that checks the replay against the log.
 
 use lbsim_trace::{LoggedFleet, Summary};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sim_core::config::{Scenario, ServerGroup};
 use sim_core::model::trace::TRACE_KEY;
 use sim_core::settings::overrides::{UNSET, expand_index};
@@ -11,7 +11,7 @@ use sim_core::settings::{TomlNode, Value, join};
 use super::{Assignment, Document, FAULTS, assign};
 
 /// The workers per server for the groups that state no `concurrency`, in a scenario that replays a trace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DefaultWorkers {
     /// The log shows that each server is a pool of this many workers.
     Pool(u32),

@@ -1,10 +1,13 @@
 //! The three kinds of sweeps, and what each needs from its runs.
 
+use serde::{Deserialize, Serialize};
+
 use super::league::LeagueEntry;
 use crate::plan::{Keep, Needs, OnFailure};
 
 /// What a sweep compares.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum SweepKind {
     /// The policies of one scenario.
     #[default]

@@ -6,8 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
+use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS, VERSION};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sim_core::config::ConfigError;
+use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Value, path_covers};
 
@@ -25,8 +27,10 @@ pub const FLEET: &str = "fleet";
 
 /// What the user contributes to a ranking of policies on the generated fleets: the policies to
 /// rank, and the settings that apply to every fleet.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LeagueEntry {
+    /// The [`VERSION`] of the generated fleets.
+    pub suite_version: u32,
     /// The policies that the user wants to compare with the built-in rivals.
     pub candidates: Vec<Candidate>,
     /// The keys outside `policy` that the user sets in every fleet, as pairs of a key and a value
@@ -35,15 +39,24 @@ pub struct LeagueEntry {
 }
 
 /// A policy that the user wants to rank on the generated fleets, with the user's settings for it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Candidate {
     /// The name of the policy.
     pub name: String,
     /// The policy's table in the scenario, which holds only the settings that the user has set.
+    #[serde(serialize_with = "write_toml", deserialize_with = "read_toml")]
     pub table: Value,
     /// The policy's label in the results. If another policy has the same name, the label shows the
     /// settings that differ: `two_choices(choices=3)`.
     pub label: String,
+}
+
+fn write_toml<S: Serializer>(value: &Value, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(value)
+}
+
+fn read_toml<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
+    Ok(parse_value(&String::deserialize(deserializer)?))
 }
 
 /// Returns the points of the combinations in `only`, or else of all. Each combination has the
@@ -178,6 +191,7 @@ impl LeagueEntry {
             file.changes.fixed().cloned().map(Into::into).collect();
         changes.retain(|(key, _)| key != FLEET && !path_covers(POLICY, key));
         Self {
+            suite_version: VERSION,
             candidates: Vec::new(),
             changes,
         }

@@ -52,7 +52,7 @@ impl SweepSize {
 
         let problem = format!(
             "{} with {} need at least {} of memory",
-            pluralize(self.points, "combination"),
+            pluralize(self.points, "point"),
             pluralize(self.runs(), "run"),
             format_bytes(self.bytes())
         );

@@ -110,6 +110,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     }
     let access = Access {
         metrics: &shared.planned_metrics(&planned.sweep)?,
+        has_experiments: shared.why,
         ..Access::default()
     };
     let mut out = match &shared.out {

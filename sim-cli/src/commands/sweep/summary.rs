@@ -83,3 +83,12 @@ pub fn shard(
         )
         .to_string()
 }
+
+/// Says how many runs a command will simulate, and how many it finds in saved results.
+pub fn describe_reuse(new: u64, reused: u64) -> String {
+    let new = pluralize(new, "new run");
+    format!(
+        "Simulating {new}, and reusing {}.",
+        pluralize(reused, "saved run")
+    )
+}

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_report::format::number::pluralize;
-use lbsim_runner::execute::{Executor, Progress};
+use lbsim_runner::execute::Progress;
 use lbsim_runner::remote::{self, Batch, Receiver};
 use lbsim_runner::store::ResultsDir;
 use lbsim_runner::sweep::Sweep;
@@ -23,19 +23,15 @@ pub const ASSUMED_WORKERS: usize = 16;
 /// `workers` is the number of batches that the command can execute concurrently.
 ///
 /// # Errors
-/// The command ends without returning every run, the journal cannot be read or written, or the
-/// results of `--details` would not fit into memory.
+/// The command ends without returning every run, or the journal cannot be read or written.
 pub fn execute(
     command: &str,
     workers: usize,
     sweep: &Sweep,
-    out: &ResultsDir,
+    out: &mut ResultsDir,
     is_quiet: bool,
 ) -> Result<(), CliError> {
     let plan = &sweep.plan;
-    // The driver writes the tables, so a lack of memory would otherwise show only after all runs.
-    Executor::new(None).check_details_fit(plan)?;
-
     let missing = out.find_missing(plan)?;
     if missing.is_empty() {
         return Ok(());

@@ -103,7 +103,7 @@ fn assert_another_build_simulates_again(original: &Path, setting: &str) {
         runs.push(sandbox.journal("out").len());
     }
     assert!(runs[0] == runs[1] && runs[2] == 2 * runs[0], "{runs:?}");
-    sandbox.assert_rejects("sweep out", "incompatible build");
+    sandbox.assert_rejects("sweep out", "a stored scenario is invalid");
 }
 
 #[test]

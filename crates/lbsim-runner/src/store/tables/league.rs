@@ -3,7 +3,6 @@
 
 use std::io;
 
-use lbsim_fleets::VERSION;
 use lbsim_fleets::league::League;
 use lbsim_fleets::score::Comparison;
 
@@ -22,7 +21,10 @@ pub(super) fn files() -> [(&'static str, WriteFile); 3] {
     files.map(|(name, write_rows)| {
         let write: WriteFile = Box::new(move |results, out| {
             let mut csv = CsvWriter::new(out);
-            write_rows(&results.league().unwrap_or_default(), &mut csv)?;
+            write_rows(
+                &results.league().expect("only a league has these files"),
+                &mut csv,
+            )?;
             csv.finish()
         });
         (name, write)
@@ -48,7 +50,7 @@ fn write_standings(league: &League, csv: &mut CsvWriter<'_>) -> io::Result<()> {
     for standing in league.standings() {
         csv.write_record([
             standing.policy.to_owned(),
-            VERSION.to_string(),
+            league.version.to_string(),
             standing.fleets.to_string(),
             standing.near_best.to_string(),
             standing.near_best_without_messages.to_string(),
