@@ -1,7 +1,7 @@
 //! Keeps the tables and the marked values of the docs equal to what the tests compute.
 
 use std::fs;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::ROOT;
 use crate::scope::{is_complete, is_update};
@@ -10,9 +10,17 @@ use crate::scope::{is_complete, is_update};
 pub const RECORD: &str = "validation/RESULTS.md";
 /// The page that draws the conclusions from [`RECORD`].
 pub const SUMMARY: &str = "docs/explanation/accuracy.md";
+/// The page that repeats the headline figures.
+pub const README: &str = "README.md";
 
-/// Tests run concurrently, and each may rewrite the page.
 static PAGE_LOCK: Mutex<()> = Mutex::new(());
+
+/// Keeps other tests from rewriting a page until the guard is dropped. Tests run concurrently, so hold the guard
+/// from reading a page until writing it.
+pub fn lock_pages() -> MutexGuard<'static, ()> {
+    // A test that fails while it holds the lock must not fail the other tests.
+    PAGE_LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 fn read(page: &str) -> String {
     fs::read_to_string(format!("{ROOT}/{page}")).expect(page)
@@ -26,7 +34,7 @@ pub fn simulates_all_runs() -> bool {
 /// Compares the lines after `<!-- table: NAME -->` in [`RECORD`] with `lines`, which are only a
 /// sample unless [`simulates_all_runs`]. With `LBSIM_UPDATE`, it replaces them.
 pub fn check_table(name: &str, lines: &[String]) {
-    let guard = PAGE_LOCK.lock();
+    let guard = lock_pages();
     let page = read(RECORD);
     let start = format!("<!-- table: {name} -->\n\n");
     let end = "\n<!-- end -->";
@@ -49,10 +57,9 @@ pub fn check_table(name: &str, lines: &[String]) {
 /// Compares the text between `<!-- value: NAME -->` and `<!-- /value -->` in `page` with `value`. With
 /// `LBSIM_UPDATE`, it replaces that text. `page` is relative to the root of the repository.
 ///
-/// In Markdown, a line that starts with a comment ends the paragraph, so put a word before the marker. Do not
-/// mark a value on a page with excerpts of commands, because another test rewrites that page without the lock.
+/// In Markdown, a line that starts with a comment ends the paragraph, so put a word before the marker.
 pub fn check_value(page: &str, name: &str, value: &str) {
-    let guard = PAGE_LOCK.lock();
+    let guard = lock_pages();
     let text = read(page);
     let Some(current) = replace_value(&text, name, value) else {
         panic!("{page} must mark exactly one value as `{name}`");

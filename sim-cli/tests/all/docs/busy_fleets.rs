@@ -17,7 +17,8 @@ const AMPLE_WORKERS: i64 = 10_000;
 /// The warnings about the logged times.
 const LOG_WARNINGS: [&str; 3] = ["differs_from_log", "slowdown", "logged_times"];
 
-/// The fleet that ran for ten minutes, and whose log is the example of `logs.md`.
+const GUIDE: &str = "docs/guides/logs.md";
+/// The fleet that ran for ten minutes, and whose log is the example of [`GUIDE`].
 const LONG_FLEET: &str = "ten-minutes";
 
 /// A row of `measured.csv`.
@@ -138,15 +139,10 @@ fn forecasts_from_busy_logs_are_as_accurate_as_documented() {
 
     check_value(SUMMARY, "busy", &format!("{agreeing} of {}", runs.len()));
 
-    // The guide has excerpts, so it cannot have marked values. Its forecast must come before the real value.
     let is_in_guide = |real: &RealRun| real.fleet == LONG_FLEET && real.servers == 5;
     let index = runs.iter().position(is_in_guide).expect("a run");
-    let [forecast, real] = [forecasts[index].p99_ms, runs[index].p99_ms].map(count);
-    let guide = include_str!("../../../../docs/guides/logs.md");
-    let (_, rest) = guide
-        .split_once(&format!(" {forecast} ms"))
-        .expect(&forecast);
-    assert!(rest.contains(&format!(" {real} ms")), "{real}");
+    check_value(GUIDE, "forecast", &count(forecasts[index].p99_ms));
+    check_value(GUIDE, "real", &count(runs[index].p99_ms));
 }
 
 /// Replays one `minute` of the log of [`LONG_FLEET`] with the servers of `real`, and returns the ends of the

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use lbsim_validation::accuracy_page::lock_pages;
+
 use crate::support::repository::{ROOT, repository_paths};
 use crate::support::sandbox::{Sandbox, lbsim};
 
@@ -247,7 +249,10 @@ pub enum Excerpts {
 
 /// Follows the steps of one page in a new sandbox, and returns the number of commands.
 pub fn follow(path: &Path, shorten: Shorten, excerpts: Excerpts) -> usize {
+    let guard = lock_pages();
     let page = std::fs::read_to_string(path).expect("a page");
+    drop(guard);
+
     let sandbox = Sandbox::with_files(&[]);
     let mut commands = 0;
     let mut refreshed = page.clone();
@@ -284,9 +289,32 @@ pub fn follow(path: &Path, shorten: Shorten, excerpts: Excerpts) -> usize {
     }
 
     if refreshed != page {
-        std::fs::write(path, refreshed).expect("a writable page");
+        // While the commands ran, another test may have rewritten a marked value in the prose.
+        let _guard = lock_pages();
+        let latest = std::fs::read_to_string(path).expect("a page");
+        let merged = replace_code_blocks(&latest, &refreshed);
+        std::fs::write(path, merged).expect("a writable page");
     }
     commands
+}
+
+/// Returns the prose of `page` with the code blocks of `refreshed`, which is another version of that page.
+fn replace_code_blocks(page: &str, refreshed: &str) -> String {
+    // Prose and code blocks alternate.
+    let mut parts: Vec<&str> = page.split("```").collect();
+    for (index, block) in refreshed.split("```").enumerate().skip(1).step_by(2) {
+        parts[index] = block;
+    }
+    parts.join("```")
+}
+
+#[test]
+fn refreshed_excerpts_keep_the_values_that_changed_in_the_meantime() {
+    let page = |value: &str, excerpt: &str| {
+        format!("It is {value}.\n\n```text\n{excerpt}\n```\n\n").repeat(2)
+    };
+    let merged = replace_code_blocks(&page("1,027", "old"), &page("988", "new"));
+    assert_eq!(merged, page("1,027", "new"));
 }
 
 #[test]
