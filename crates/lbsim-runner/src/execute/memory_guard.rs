@@ -14,7 +14,7 @@ use sim_core::engine::simulation::{QueueLengths, RunError, Simulation};
 use sim_core::metrics::memory::check_fits;
 use sim_core::util::format::format_bytes;
 
-use crate::util::memory::AvailableMemory;
+use crate::util::memory::{AvailableMemory, memory_limit};
 
 /// The lowest and the highest number of simulated requests between two memory checks.
 ///
@@ -35,14 +35,14 @@ const MINOR_RUN_DIVISOR: u64 = 4;
 /// # Errors
 /// Fails if the estimate of the run's memory is too high. The message names the key to change.
 pub fn check_size(scenario: &Scenario) -> Result<(), RunError> {
-    let Some(memory) = AvailableMemory::now() else {
+    let Some(limit) = memory_limit() else {
         return Ok(());
     };
-    let Some(error) = check_fits(scenario, 1, 1, memory.total_bytes) else {
+    let Some(error) = check_fits(scenario, 1, 1, limit.bytes) else {
         return Ok(());
     };
 
-    let total = memory.describe_total();
+    let total = &limit.description;
     let problem = error.message();
     let fix = error.fix.unwrap_or_default();
     Err(RunError::Memory(format!(
