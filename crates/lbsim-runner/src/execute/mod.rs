@@ -4,6 +4,7 @@
 
 #![expect(clippy::disallowed_types, reason = "cost.csv says how long runs took")]
 
+mod baselines;
 mod error;
 mod executor;
 pub mod memory_guard;
@@ -17,15 +18,17 @@ use std::time::Instant;
 
 use sim_core::UserError;
 use sim_core::config::{Arrivals, Scenario};
-use sim_core::metrics::incident::Timeline;
+use sim_core::metrics::incident::{SharedBaseline, Timeline};
 use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::{RunResult, SeriesBin};
 use sim_core::util::format::format_bytes;
 
+use self::baselines::Baselines;
 pub use self::error::ExecuteError;
 pub use self::executor::{Executor, Progress, with_thread_pool};
 pub use self::run::{Cost, FailedRun, Run, Runs};
 pub use self::simulation::FrameSink;
+use self::simulation::Replication;
 use crate::plan::{Keep, OnFailure, Plan, RunId, RunSpec};
 
 /// A run keeps no timeline if `engine.sample_interval` gives it more intervals than this.
@@ -54,8 +57,9 @@ impl Executor {
         save: impl Fn(RunId, &Run) -> Result<(), E> + Sync,
     ) -> Result<Option<Runs>, E> {
         let jobs = ids.into_iter().map(|id| (id, plan.job(id))).collect();
+        let baselines = Baselines::new(plan, &jobs);
         let execute = |id: RunId, threads| {
-            let Some(run) = self.run_job(plan, id, threads)? else {
+            let Some(run) = self.run_job(plan, id, &baselines.take(id), threads)? else {
                 return Ok(None);
             };
             save(id, &run)?;
@@ -102,13 +106,24 @@ impl Executor {
     }
 
     /// Executes one run of `plan`. Returns `None` if it was stopped.
-    fn run_job(&self, plan: &Plan, id: RunId, threads: usize) -> Result<Option<Run>, ExecuteError> {
+    fn run_job(
+        &self,
+        plan: &Plan,
+        id: RunId,
+        baseline: &SharedBaseline,
+        threads: usize,
+    ) -> Result<Option<Run>, ExecuteError> {
         let started = Instant::now();
         let RunSpec { scenario, job, .. } = plan.spec(id);
+        let skips_baseline = baseline.is_known();
 
         let simulated = catch_panic(scenario, || {
+            let replication = Replication {
+                number: id.replication,
+                baseline,
+            };
             let result =
-                self.simulate(job, scenario, id.replication, threads, &plan.loader, None)?;
+                self.simulate_replication(job, scenario, replication, threads, &plan.loader, None)?;
             Ok(result.map(|result| (RunMetrics::from_result(scenario, &result), result)))
         });
         plan.loader
@@ -121,7 +136,11 @@ impl Executor {
         let outcome = match simulated {
             Ok(None) => return Ok(None),
             Ok(Some((metrics, result))) => {
-                requests = count_simulated_requests(&result);
+                requests = if skips_baseline {
+                    result.total.arrived
+                } else {
+                    count_simulated_requests(&result)
+                };
                 timeline = extract_timeline(scenario, &result);
                 if plan.needs.keep != Keep::Metrics {
                     details = Some(Arc::new(result));

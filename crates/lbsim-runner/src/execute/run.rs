@@ -35,7 +35,7 @@ pub struct Cost {
     /// The number of threads that the run could use.
     pub threads: usize,
     /// The number of simulated requests. This includes requests that are not measured, as in the
-    /// warm-up, and the requests of any baseline simulation without faults.
+    /// warm-up, and the requests of any baseline that this run has simulated.
     pub requests: u64,
     /// The wall-clock time in seconds.
     pub wall_s: f64,

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, RunError, Simulation};
-use sim_core::metrics::incident::{BaselineRole, run_with_baseline};
+use sim_core::metrics::incident::{BaselineRole, SharedBaseline};
 use sim_core::metrics::run_result::{Frame, RunResult};
 use sim_core::util::time::Nanos;
 
@@ -20,6 +20,13 @@ pub struct FrameSink<'a> {
     pub interval_ns: Nanos,
     /// The callback that receives each batch of new frames. If it returns false, the run stops.
     pub on_frames: &'a mut (dyn FnMut(Vec<Frame>) -> bool + Send),
+}
+
+/// A replication, with the baseline that it may share with the same replication of other scenarios.
+#[derive(Clone, Copy)]
+pub(super) struct Replication<'a> {
+    pub number: u32,
+    pub baseline: &'a SharedBaseline,
 }
 
 /// Why a simulation has no result.
@@ -48,12 +55,35 @@ impl Executor {
         replication: u32,
         threads: usize,
         loader: &Loader,
+        frames: Option<FrameSink<'_>>,
+    ) -> Result<Option<RunResult>, RunError> {
+        let replication = Replication {
+            number: replication,
+            baseline: &SharedBaseline::default(),
+        };
+        self.simulate_replication(job, scenario, replication, threads, loader, frames)
+    }
+
+    /// Like [`Self::simulate`], but skips a baseline that another run has simulated.
+    pub(super) fn simulate_replication(
+        &self,
+        job: &Job,
+        scenario: &Scenario,
+        Replication {
+            number: replication,
+            baseline,
+        }: Replication<'_>,
+        threads: usize,
+        loader: &Loader,
         mut frames: Option<FrameSink<'_>>,
     ) -> Result<Option<RunResult>, RunError> {
         // A failed allocation would abort the process, with all its other runs.
         check_size(scenario)?;
 
         let single_run = job.without_baseline();
+        if baseline.is_known() {
+            self.progress.done_ns.fetch_add(single_run.cost_ns, Relaxed);
+        }
         let mut simulate = |role| {
             let is_baseline = matches!(role, BaselineRole::Measure);
             let mut options = prepare_options(scenario, threads, loader, role)?;
@@ -70,7 +100,7 @@ impl Executor {
         };
 
         let result = if job.has_baseline {
-            run_with_baseline(scenario, simulate)
+            baseline.run(scenario, simulate)
         } else {
             simulate(BaselineRole::None)
         };

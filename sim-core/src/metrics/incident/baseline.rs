@@ -1,11 +1,15 @@
 //! Joins a run to its baseline.
 
+use std::sync::OnceLock;
+
 use serde::{Deserialize, Serialize};
 
+use super::bins::ArrivalBins;
 use super::result::Requests;
 use crate::config::Scenario;
 use crate::metrics::run_result::RunResult;
 use crate::metrics::stability::baseline_queues_keep_growing;
+use crate::model::failure::RequestOutcome;
 use crate::util::histogram::PackedHistogram;
 use crate::util::time::Nanos;
 
@@ -21,14 +25,56 @@ use crate::util::time::Nanos;
 /// `simulate` ignores its role.
 pub fn run_with_baseline<E>(
     scenario: &Scenario,
-    mut simulate: impl FnMut(BaselineRole) -> Result<RunResult, E>,
+    simulate: impl FnMut(BaselineRole) -> Result<RunResult, E>,
 ) -> Result<RunResult, E> {
-    if !scenario.needs_baseline() {
-        return simulate(BaselineRole::None);
+    SharedBaseline::default().run(scenario, simulate)
+}
+
+/// The baseline of all runs that have the same replication and the same [`Self::key`], once one has simulated it.
+#[derive(Debug, Default)]
+pub struct SharedBaseline(OnceLock<Baseline>);
+
+impl SharedBaseline {
+    /// Returns a value that is equal for two scenarios if they can share their baselines, as a crash and a hang at
+    /// the same time can.
+    pub fn key(scenario: &Scenario) -> impl Serialize {
+        let bins = ArrivalBins::with_baseline(scenario, BaselineRole::Measure);
+        (
+            scenario.without_incident(),
+            bins.map(ArrivalBins::without_first_stalls),
+        )
     }
 
-    let baseline = take_baseline(scenario, simulate(BaselineRole::Measure)?);
-    simulate(BaselineRole::CompareWith(baseline.into()))
+    /// Returns whether [`Self::run`] will skip the baseline.
+    pub fn is_known(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    /// Like [`run_with_baseline`], but simulates the baseline only if no other run has.
+    ///
+    /// # Errors
+    /// Returns the first error of `simulate`.
+    pub fn run<E>(
+        &self,
+        scenario: &Scenario,
+        mut simulate: impl FnMut(BaselineRole) -> Result<RunResult, E>,
+    ) -> Result<RunResult, E> {
+        if !scenario.needs_baseline() {
+            return simulate(BaselineRole::None);
+        }
+        if let Some(baseline) = self.0.get() {
+            return simulate(BaselineRole::CompareWith(baseline.clone().into()));
+        }
+
+        let result = simulate(BaselineRole::Measure)?;
+        // The bin of a lost request depends on the stalls, which the key leaves out.
+        let suits_others = result.total.count(RequestOutcome::Lost) == 0;
+        let baseline = take_baseline(scenario, result);
+        if suits_others {
+            self.0.get_or_init(|| baseline.clone());
+        }
+        simulate(BaselineRole::CompareWith(baseline.into()))
+    }
 }
 
 /// Returns the baseline that `result` has measured. The rest of the result is dropped, so that it takes no

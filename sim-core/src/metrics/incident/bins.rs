@@ -12,6 +12,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use serde::Serialize;
+
 use super::baseline::BaselineRole;
 use super::plan::Incident;
 use crate::config::Scenario;
@@ -32,7 +34,7 @@ const TIMELINE_INTERVALS: u64 = 95;
 const TIMELINE_INTERVALS_BEFORE: u64 = 5;
 
 /// The bins of a run. Every time span that a result describes consists of whole bins.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct ArrivalBins {
     /// The start of each bin, beginning with 0. The last bin starts at the end of the window.
     pub(crate) starts_ns: Vec<Nanos>,
@@ -57,6 +59,7 @@ pub(crate) struct ArrivalBins {
     /// The [`Scenario::measured_limits`], followed by the default limit on the p99 if that applies.
     pub(crate) limits: Vec<SloLimit>,
     /// Whether the run measures a baseline, or is compared with one.
+    #[serde(skip)]
     pub(crate) baseline: BaselineRole,
     /// Whether most requests come from clients that wait for a response before they send the next.
     pub(crate) is_closed_loop: bool,
@@ -71,14 +74,14 @@ pub(crate) struct ArrivalBins {
 }
 
 /// A fault that stops or severely slows servers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 struct Stall {
     time_ns: Range<Nanos>,
     servers: Vec<Range<u32>>,
 }
 
 /// One of the [`ArrivalBins`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Bin {
     /// An index into [`ArrivalBins::histogram_starts_ns`].
     pub(crate) histogram: usize,
@@ -192,6 +195,16 @@ impl ArrivalBins {
             overdue_ns: scenario.in_flight_ns(),
             window,
         })
+    }
+
+    /// Removes the stalls if they all start with the first fault. A request that meets them then counts at that fault
+    /// anyway, unless it is lost.
+    pub(super) fn without_first_stalls(mut self) -> Self {
+        let is_first = |stall: &Stall| stall.time_ns.start == self.first_fault_ns;
+        if self.stalls.iter().all(is_first) {
+            self.stalls.clear();
+        }
+        self
     }
 
     /// Returns the index of the bin that contains `at_ns`.

@@ -31,5 +31,5 @@ mod outages;
 mod plan;
 mod result;
 
-pub use baseline::{Baseline, BaselineRole, BaselineTotals, run_with_baseline};
+pub use baseline::{Baseline, BaselineRole, BaselineTotals, SharedBaseline, run_with_baseline};
 pub use result::{IncidentResult, Requests, Timeline};

@@ -130,7 +130,7 @@ impl Scenario {
 
 /// The scheduled changes in the measurement window, from which the service must recover. Times are in
 /// nanoseconds from the start of the run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Incident {
     /// The first change, or the start of the measurement window if the warm-up has one.
     pub(crate) start_ns: Nanos,
