@@ -4,10 +4,11 @@
 //! Keys spread evenly, but most of them move when any server fails or returns. The policy ignores
 //! load, so it has no capacity gate.
 //!
-//! Cost: O(servers). Source: `map_get_server_hash` in HAProxy's `src/lb_map.c`.
+//! Cost: O(log servers), or O(servers) after a change of the eligible servers. Source: `map_get_server_hash` in HAProxy's `src/lb_map.c`.
 
 use std::sync::Arc;
 
+use crate::policy::common::ranking::ChangeTracker;
 use crate::policy::hashing::Hasher;
 use crate::policy::prelude::*;
 use crate::policy::registry::PolicyConfig;
@@ -28,10 +29,6 @@ impl Parameters for ModuloHashConfig {
         }
     }
 
-    fn selection_cost(&self) -> SelectionCost {
-        SelectionCost::Linear
-    }
-
     /// Any change of a server's share would move most keys. HAProxy ignores `slowstart` here too.
     fn slow_start(&self) -> SlowStartRule {
         SlowStartRule::Ignored
@@ -41,6 +38,9 @@ impl Parameters for ModuloHashConfig {
         boxed(ModuloHash {
             weights: Arc::clone(&context.weights),
             hasher: context.hasher,
+            tracker: ChangeTracker::default(),
+            was_eligible: vec![false; context.servers as usize],
+            ends: Vec::new(),
         })
     }
 }
@@ -57,18 +57,49 @@ impl PolicyConfig {
 struct ModuloHash {
     weights: Arc<[f64]>,
     hasher: Hasher,
+    tracker: ChangeTracker,
+    /// Whether each server is in `ends`.
+    was_eligible: Vec<bool>,
+    /// The eligible servers, each after the end of its positions.
+    ends: Vec<(u64, ServerId)>,
 }
 
 impl Policy for ModuloHash {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
-        let positions =
-            |server: ServerId| ((self.weights[server] * POSITIONS_PER_WEIGHT) as u64).max(1);
-        let total = candidates.eligible(Gate::Off).map(positions).sum();
-        let position = self.hasher.key(candidates.key()).checked_rem(total)?;
-        let mut end = 0;
-        candidates.eligible(Gate::Off).find(|&server| {
-            end += positions(server);
-            position < end
-        })
+        let mut has_changed = false;
+        self.tracker.update(candidates, |server| {
+            let is_eligible = candidates.is_eligible(server, Gate::Off);
+            let was_eligible = std::mem::replace(&mut self.was_eligible[server], is_eligible);
+            has_changed |= is_eligible != was_eligible;
+            is_eligible != was_eligible
+        });
+        if has_changed {
+            let mut end = 0;
+            self.ends.clear();
+            for server in candidates.eligible(Gate::Off) {
+                end += ((self.weights[server] * POSITIONS_PER_WEIGHT) as u64).max(1);
+                self.ends.push((end, server));
+            }
+        }
+
+        let &(total, _) = self.ends.last()?;
+        let position = self.hasher.key(candidates.key()) % total;
+        Some(self.ends[self.ends.partition_point(|&(end, _)| end <= position)].1)
+    }
+
+    fn on_state_change(&mut self, server: ServerId, state: &ServerState) {
+        self.tracker.mark_view_change(server, state);
+    }
+
+    fn tracks_reports(&self) -> bool {
+        false
+    }
+
+    fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
+        self.tracker.mark(server);
+    }
+
+    fn on_response(&mut self, server: ServerId, _: &ServerState, _: &AttemptResult) {
+        self.tracker.mark(server);
     }
 }
