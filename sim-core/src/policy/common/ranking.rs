@@ -15,7 +15,7 @@ const VERIFY_ONE_IN: Nanos = 64;
 
 /// Collects the servers that may have changed since the last selection. A policy must pass it the
 /// events of [`Policy::on_state_change`], [`Policy::on_send`] and [`Policy::on_response`].
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ChangeTracker {
     /// The servers that await a refresh, in any order and possibly repeated.
     changed: Vec<ServerId>,
@@ -26,10 +26,16 @@ pub(crate) struct ChangeTracker {
 }
 
 impl ChangeTracker {
+    /// Returns whether marks have any effect. Otherwise, the next update scans all servers anyway.
+    #[inline]
+    pub(crate) const fn needs_marks(&self) -> bool {
+        self.validity.is_some()
+    }
+
     /// Marks a server as changed, for example by a request that was sent or has ended.
     #[inline]
     pub(crate) fn mark(&mut self, server: ServerId) {
-        if self.validity.is_some() {
+        if self.needs_marks() {
             self.changed.push(server);
             if self.changed.len() > self.servers {
                 self.validity = None;
@@ -43,6 +49,14 @@ impl ChangeTracker {
         if let Some(validity) = &mut self.validity {
             validity.record_change(state);
             self.mark(server);
+        }
+    }
+
+    /// Like [`Self::mark_view_change`], for an event that needs no refresh of the server.
+    #[inline]
+    pub(crate) fn skip_view_change(&mut self, state: &ServerState) {
+        if let Some(validity) = &mut self.validity {
+            validity.record_change(state);
         }
     }
 
