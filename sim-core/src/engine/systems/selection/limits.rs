@@ -17,6 +17,8 @@ use super::NodeStep;
 use crate::config::OnNoServer;
 use crate::model::failure::TryEnd;
 use crate::node::requests::waiting::{ClientRequest, QueueId};
+use crate::params::RunParams;
+use crate::policy::view::{Candidates, View};
 use crate::settings::assumed::Counter;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
@@ -40,15 +42,28 @@ impl NodeStep<'_> {
 
     /// Returns whether a request for `server` belongs in the queue of that server.
     pub(super) fn must_wait_for(&self, at_ns: Nanos, server: ServerId) -> bool {
-        let OnNoServer::Queue { is_per_server, .. } = self.params.health.on_no_server else {
-            return false;
-        };
-        let is_full = if self.params.context.limits.is_some() {
-            self.view.is_at_limit(server)
-        } else {
-            is_per_server && self.is_full(server)
-        };
-        is_full && self.keeps_queue(at_ns, server)
+        is_full_for_queue(self.params, self.view, server) && self.keeps_queue(at_ns, server)
+    }
+
+    /// Finds out which queues of single servers are stalled, because their servers are available but full.
+    ///
+    /// A request can also have to wait for an unavailable server, in a panic or during a drain. Such a queue is never
+    /// stalled, because the view does not tell when that wait ends.
+    #[inline]
+    pub(super) fn update_stalled_queues(&mut self, at_ns: Nanos) {
+        if self.in_flight.waiting.in_server_queues() == 0 {
+            return;
+        }
+
+        let mut tracker = std::mem::take(&mut self.view.queue_tracker);
+        let (params, view) = (self.params, &*self.view);
+        let candidates = Candidates::new(view, self.failure_cutoff, at_ns, None);
+        let is_stalled =
+            |server| is_full_for_queue(params, view, server) && candidates.is_available(server);
+        self.in_flight
+            .waiting
+            .update_stalled(&mut tracker, &candidates, is_stalled);
+        self.view.queue_tracker = tracker;
     }
 
     /// Takes in a new request. Returns `false` if a limit has rejected or queued it.
@@ -188,6 +203,19 @@ impl NodeStep<'_> {
         } else {
             self.in_flight.waiting.transfer(queue, QueueId::Shared);
         }
+    }
+}
+
+/// Returns whether the node has a queue for `server`, and the server has no room for the requests in that queue.
+#[inline]
+fn is_full_for_queue(params: &RunParams, view: &View, server: ServerId) -> bool {
+    let OnNoServer::Queue { is_per_server, .. } = params.health.on_no_server else {
+        return false;
+    };
+    if params.context.limits.is_some() {
+        view.is_at_limit(server)
+    } else {
+        is_per_server && !view.has_room(server, view.state(server))
     }
 }
 

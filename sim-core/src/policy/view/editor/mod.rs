@@ -55,6 +55,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
 
         let after = &self.view.states[server];
         self.view.has_changed |= *after != before;
+        self.view.queue_tracker.mark_view_change(server, after);
         self.policy.on_state_change(server, after);
         outcome
     }
@@ -62,9 +63,10 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     /// Passes the state of `server` to the policy, after a change that was already applied.
     #[inline]
     fn notify(&mut self, server: ServerId) {
+        let state = &self.view.states[server];
         self.view.has_changed = true;
-        self.policy
-            .on_state_change(server, &self.view.states[server]);
+        self.view.queue_tracker.mark_view_change(server, state);
+        self.policy.on_state_change(server, state);
     }
 
     /// Counts an attempt as sent to `server` at `at_ns`, and calls [`Policy::on_send`].
@@ -80,6 +82,7 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
     pub(crate) fn end_attempt(&mut self, server: ServerId, result: &AttemptResult) {
         let state = &mut self.view.states[server];
         state.local_in_flight -= 1;
+        self.view.queue_tracker.mark(server);
         self.policy.on_response(server, state, result);
     }
 
@@ -100,6 +103,13 @@ impl<P: Policy + ?Sized> ViewEditor<'_, P> {
             };
             if must_notify {
                 self.notify(heartbeat.server);
+            }
+        }
+
+        // Without limits, the reported load decides whether the queue of a server can move.
+        if self.view.queue_tracker.needs_marks() && self.view.limits.is_none() {
+            for heartbeat in heartbeats {
+                self.view.queue_tracker.mark(heartbeat.server);
             }
         }
     }
