@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use nanoexpr::{Context, Error, ErrorKind, Instruction, Number, Program, Variables};
 
 use super::Constants;
+use super::lanes::{LANES, Lanes};
 use super::variables::VARIABLES;
 use crate::settings::prelude::{Item, SettingsReader, Value, ValueType, nearest, text};
 use crate::util::format::intern;
@@ -22,13 +23,15 @@ const STACK_SIZE: usize = 12;
 pub struct Expression {
     text: &'static str,
     program: Program<'static, 'static, Real, STACK_SIZE>,
+    /// The same program for several servers at once, unless the expression compares or branches.
+    lanes_program: Option<Program<'static, 'static, Lanes, STACK_SIZE>>,
     /// The variables and constants that it names.
     names: &'static [&'static str],
 }
 
 impl Expression {
     /// Compiles `text`, which may name the variables and `constants`.
-    pub(super) fn new(text: &str, constants: &[&str]) -> Result<Self, Error> {
+    pub(crate) fn new(text: &str, constants: &[&str]) -> Result<Self, Error> {
         // A program borrows its code, which is therefore leaked. Sweeps and the web page parse the
         // same text many times, so cache it to leak only once.
         static COMPILED: Mutex<BTreeMap<&str, Expression>> = Mutex::new(BTreeMap::new());
@@ -47,10 +50,23 @@ impl Expression {
         let expression = Self {
             text,
             program: nanoexpr::compile(text, new_code_buffer().leak())?,
+            lanes_program: Self::compile_for_lanes(text),
             names: names.leak(),
         };
         compiled.insert(text, expression);
         Ok(expression)
+    }
+
+    /// Compiles `text` for [`Lanes`], and leaks its code. Returns `None` if lanes cannot evaluate the expression.
+    fn compile_for_lanes(
+        text: &'static str,
+    ) -> Option<Program<'static, 'static, Lanes, STACK_SIZE>> {
+        let code = vec![Instruction::default(); text.len() + 1].leak();
+        let program = nanoexpr::compile(text, code).ok()?;
+
+        let variables = Variables(|_: &str| Some(Lanes::default()));
+        program.evaluate(&(variables, MathFunctions)).ok()?;
+        Some(program)
     }
 
     /// Returns the variables and `constants` that `text` names, or an error for an unknown name.
@@ -90,6 +106,20 @@ impl Expression {
         self.program
             .evaluate(&(variables, MathFunctions))
             .map_or(f64::INFINITY, Real::ordered)
+    }
+
+    /// Like [`Self::value`], for all lanes at once. Returns `None` if the expression compares or branches.
+    #[inline]
+    pub(super) fn values(
+        &self,
+        variable: impl Fn(&str) -> Option<[f64; LANES]>,
+    ) -> Option<[f64; LANES]> {
+        let variables = Variables(|name: &str| Some(Lanes(variable(name)?.map(Real))));
+        let Lanes(values) = self
+            .lanes_program?
+            .evaluate(&(variables, MathFunctions))
+            .ok()?;
+        Some(values.map(Real::ordered))
     }
 }
 

@@ -21,12 +21,17 @@ pub(super) struct Measurements {
     samples: u64,
     /// Since when requests have been in flight without a gap, or `None` if there is none.
     busy_since_ns: Option<Nanos>,
+    /// The value of `response_ms` while requests are in flight. Storing it spares each selection an `exp`.
+    busy_response_ms: f64,
 }
 
 impl Measurements {
     #[inline]
-    pub(super) fn record_send(&mut self, at_ns: Nanos) {
-        self.busy_since_ns.get_or_insert(at_ns);
+    pub(super) fn record_send(&mut self, at_ns: Nanos, tau_ns: Nanos) {
+        if self.busy_since_ns.is_none() {
+            self.busy_since_ns = Some(at_ns);
+            self.busy_response_ms = self.response_ms.decayed(at_ns, tau_ns);
+        }
     }
 
     /// Records the end of an attempt, after which `in_flight` others remain.
@@ -40,6 +45,7 @@ impl Measurements {
             mean.set(mean.value * keep + sample * (1.0 - keep), response.at_ns);
         };
         observe(&mut self.response_ms, response.latency_ns() as f64 / 1e6);
+        self.busy_response_ms = self.response_ms.value;
         if !response.lost_to_hedge {
             observe(&mut self.error_rate, f64::from(!response.is_ok()));
         }
@@ -52,10 +58,12 @@ impl Measurements {
     /// is longer.
     #[inline]
     pub(super) fn response_ms(&self, at_ns: Nanos, tau_ns: Nanos) -> f64 {
-        let idle_until_ns = self.busy_since_ns.unwrap_or(at_ns);
-        let silent_since_ns = idle_until_ns.max(self.response_ms.updated_ns.unwrap_or(0));
+        let Some(busy_since_ns) = self.busy_since_ns else {
+            return self.response_ms.decayed(at_ns, tau_ns);
+        };
+        let silent_since_ns = busy_since_ns.max(self.response_ms.updated_ns.unwrap_or(0));
         let silence_ms = (at_ns - silent_since_ns) as f64 / 1e6;
-        silence_ms.max(self.response_ms.decayed(idle_until_ns, tau_ns))
+        silence_ms.max(self.busy_response_ms)
     }
 
     #[inline]
@@ -95,17 +103,26 @@ mod tests {
         let mut server = Measurements::default();
         let kept = libm::exp(-1.0);
         assert_at(&server, 50, [0.0, 0.0]);
-        server.record_send(60 * MILLISECOND);
+        server.record_send(60 * MILLISECOND, SECOND);
         assert_at(&server, 90, [30.0, 0.0]);
         server.record_end(&attempt(60, 100, Some(Status::TimedOut)), 0, SECOND);
         assert_at(&server, 100, [40.0, 1.0]);
         assert_at(&server, 1_100, [40.0 * kept, kept]);
-        server.record_send(1_100 * MILLISECOND);
+        server.record_send(1_100 * MILLISECOND, SECOND);
         assert_at(&server, 1_110, [40.0 * kept, kept]);
         assert_at(&server, 2_000, [900.0, kept]);
         server.record_end(&attempt(1_100, 2_100, Some(Status::Ok)), 0, SECOND);
         let kept = kept * kept;
         assert_at(&server, 2_100, [40.0 * kept + 1e3 * (1.0 - kept), kept]);
+    }
+
+    #[test]
+    fn a_response_counts_while_another_request_is_in_flight() {
+        let mut server = Measurements::default();
+        server.record_send(0, SECOND);
+        server.record_send(0, SECOND);
+        server.record_end(&attempt(0, 40, Some(Status::Ok)), 1, SECOND);
+        assert!((server.response_ms(50 * MILLISECOND, SECOND) - 40.0).abs() < 1e-9);
     }
 
     #[test]

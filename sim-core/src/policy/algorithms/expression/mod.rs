@@ -2,15 +2,17 @@
 //! arithmetic expression. `docs/guides/custom-policy.md` describes the syntax.
 //!
 //! Cost: O(log servers), because a server's value is recomputed only when its state changes. An
-//! expression that uses one of the [`VOLATILE_VARIABLES`] costs O(servers). With `choices`, the
-//! cost is O(choices).
+//! expression that uses one of the [`VOLATILE_VARIABLES`] costs O(servers), and is evaluated for
+//! several servers at once (`lanes.rs`). With `choices`, the cost is O(choices).
 //!
 //! Source: original to lbsim.
 
+mod lanes;
 pub(crate) mod language;
 mod measurements;
 mod variables;
 
+use self::lanes::LANES;
 pub use self::language::Expression;
 use self::language::ExpressionWith;
 use self::variables::{
@@ -29,6 +31,8 @@ const MAX_CONSTANT: f64 = 1e12;
 /// The latencies and ages, in ms, at which an expression is tried before the run. They span the
 /// times that scenarios have.
 const TRIED_TIMES_MS: [f64; 9] = [0.0, 0.01, 0.1, 1.0, 10.0, 100.0, 1e3, 1e4, 1e6];
+/// The fewest servers that are evaluated in lanes. A pass costs about as much as three single evaluations.
+const MIN_SERVERS_IN_LANES: usize = 4;
 
 /// The names and values of an expression's constants.
 type Constants = Vec<(String, f64)>;
@@ -129,10 +133,12 @@ impl ExpressionConfig {
     /// Evaluates the expression with its constants and the given variables.
     #[inline]
     fn value(&self, variable: impl Fn(&str) -> Option<f64>) -> f64 {
-        self.lowest.value(|name| {
-            variable(name)
-                .or_else(|| Some(self.constants.iter().find(|constant| constant.0 == name)?.1))
-        })
+        self.lowest
+            .value(|name| variable(name).or_else(|| self.constant(name)))
+    }
+
+    fn constant(&self, name: &str) -> Option<f64> {
+        Some(self.constants.iter().find(|constant| constant.0 == name)?.1)
     }
 }
 
@@ -282,7 +288,13 @@ fn draw_contenders(
     let gate = config.capacity_gate;
     drawn.clear();
     match config.choices {
-        None => drawn.extend(candidates.eligible(gate)),
+        None => {
+            for server in candidates.servers() {
+                if candidates.is_eligible(server, gate) {
+                    drawn.push(server);
+                }
+            }
+        }
         Some(choices) => {
             while drawn.len() < choices as usize
                 && let Some(server) = candidates.draw_other(gate, drawn, stream)
@@ -309,36 +321,60 @@ impl Policy for ExpressionPolicy {
         } = self;
         let gate = config.capacity_gate;
 
-        // The key of a server is its value, followed by a number that breaks ties.
-        let mut key = |server: ServerId, random: f64| {
-            let value = cached_values.get_or_evaluate(server, *candidates.state(server), || {
-                config.value(|name| {
-                    let value = inputs.variable(name, candidates, server);
-                    value.or_else(|| (name == "random").then_some(random))
+        let is_volatile = cached_values.0.is_empty();
+        let mut value = |server: ServerId, random: f64| {
+            cached_values.get_or_evaluate(server, *candidates.state(server), || {
+                config.value(|name| match inputs.variable(name, candidates, &[server]) {
+                    Some([value]) => Some(value),
+                    None => (name == "random").then_some(random),
                 })
-            });
-            // Among random choices, the first one drawn wins a tie.
-            match config.choices {
-                Some(_) => (value, 0),
-                None => (value, last_changed[server]),
-            }
+            })
         };
 
         if let Some(ranking) = ranking {
             // An expression that uses `random` has no ranking, so the value of `random` is arbitrary.
-            return ranking.choose(candidates, gate, stream, |server, _| key(server, 1.0));
+            let key = |server, _: &ServerState| (value(server, 1.0), last_changed[server]);
+            return ranking.choose(candidates, gate, stream, key);
         }
 
         draw_contenders(config, candidates, stream, drawn);
         let mut best = MinTracker::default();
-        for &server in &*drawn {
-            let random = if *uses_random {
+        let mut lowest = f64::INFINITY;
+        let mut randoms = [1.0; LANES];
+        for servers in drawn.chunks(LANES) {
+            if *uses_random {
                 // This excludes 0, so that an expression can take the logarithm.
-                1.0 - stream.random::<f64>()
-            } else {
-                1.0
+                randoms[..servers.len()].fill_with(|| 1.0 - stream.random::<f64>());
+            }
+
+            let variable = |name: &str| match inputs.variable(name, candidates, servers) {
+                None if name == "random" => Some(randoms),
+                None => Some([config.constant(name)?; LANES]),
+                values => values,
             };
-            best.offer(key(server, random), server, None);
+            let mut values = None;
+            if is_volatile && servers.len() >= MIN_SERVERS_IN_LANES {
+                values = config.lowest.values(variable);
+            }
+            let values = values.get_or_insert_with(|| {
+                let mut values = [0.0; LANES];
+                for (lane, &server) in servers.iter().enumerate() {
+                    values[lane] = value(server, randoms[lane]);
+                }
+                values
+            });
+
+            for (&server, &value) in servers.iter().zip(&*values) {
+                if value <= lowest {
+                    lowest = value;
+                    // Among random choices, the first one drawn wins a tie.
+                    let sequence = match config.choices {
+                        Some(_) => 0,
+                        None => last_changed[server],
+                    };
+                    best.offer((value, sequence), server, None);
+                }
+            }
         }
         best.server()
     }

@@ -64,7 +64,7 @@ impl Inputs {
     #[inline]
     pub(super) fn record_send(&mut self, server: ServerId, at_ns: Nanos) {
         if let Some(measurements) = self.measurements.get_mut(server.index()) {
-            measurements.record_send(at_ns);
+            measurements.record_send(at_ns, self.tau_ns);
         }
     }
 
@@ -81,36 +81,52 @@ impl Inputs {
         }
     }
 
-    /// Returns the value of the variable `name` for `server`. Returns `None` for any other name, and for
-    /// `random`, which the policy draws.
+    /// Returns the value of the variable `name` for each of up to `N` `servers`, followed by zeros. Returns `None` for
+    /// any other name, and for `random`, which the policy draws.
     #[inline]
-    pub(super) fn variable(
+    pub(super) fn variable<const N: usize>(
         &self,
         name: &str,
         candidates: &Candidates<'_>,
-        server: ServerId,
-    ) -> Option<f64> {
-        let state = candidates.state(server);
+        servers: &[ServerId],
+    ) -> Option<[f64; N]> {
+        let at_ns = candidates.at_ns();
+        let state = |server| candidates.state(server);
         Some(match name {
-            "active" => state.local_in_flight.into(),
-            "load" => candidates.load_from_state(state).into(),
-            "latency_ms" => f64::from(state.latency_ns) / 1e6,
-            "age_ms" => {
-                let sent_ns = candidates.reported_at_ns(server);
-                candidates.at_ns().saturating_sub(sent_ns) as f64 / 1e6
-            }
-            "weight" => self.weights[server],
-            "concurrency" => state.capacity.into(),
-            "same_zone" => self
-                .zones
-                .as_ref()
-                .is_none_or(|(server_zones, home)| server_zones[server] == *home)
-                .into(),
-            "response_ms" => self.measurements[server].response_ms(candidates.at_ns(), self.tau_ns),
-            "error_rate" => self.measurements[server].error_rate(candidates.at_ns(), self.tau_ns),
+            "active" => read_each(servers, |server| state(server).local_in_flight.into()),
+            "load" => read_each(servers, |server| candidates.load(server).into()),
+            "latency_ms" => read_each(servers, |server| f64::from(state(server).latency_ns) / 1e6),
+            "age_ms" => read_each(servers, |server| {
+                at_ns.saturating_sub(candidates.reported_at_ns(server)) as f64 / 1e6
+            }),
+            "weight" => read_each(servers, |server| self.weights[server]),
+            "concurrency" => read_each(servers, |server| state(server).capacity.into()),
+            "same_zone" => read_each(servers, |server| self.is_in_local_zone(server).into()),
+            "response_ms" => read_each(servers, |server| {
+                self.measurements[server].response_ms(at_ns, self.tau_ns)
+            }),
+            "error_rate" => read_each(servers, |server| {
+                self.measurements[server].error_rate(at_ns, self.tau_ns)
+            }),
             _ => return None,
         })
     }
+
+    fn is_in_local_zone(&self, server: ServerId) -> bool {
+        self.zones
+            .as_ref()
+            .is_none_or(|(server_zones, home)| server_zones[server] == *home)
+    }
+}
+
+/// Returns what `read` returns for each of up to `N` `servers`, followed by zeros.
+#[inline]
+fn read_each<const N: usize>(servers: &[ServerId], read: impl Fn(ServerId) -> f64) -> [f64; N] {
+    let mut values = [0.0; N];
+    for (value, &server) in values.iter_mut().zip(servers) {
+        *value = read(server);
+    }
+    values
 }
 
 #[cfg(test)]
@@ -171,7 +187,10 @@ mod tests {
             ("min(sqrt(-1), 3) + (max(ln(-1), 3) > 1e300)", 4.0),
         ]) {
             let expression = Expression::new(text, &[]).expect(text);
-            let actual = expression.value(|name| inputs.variable(name, &candidates, ServerId(1)));
+            let actual = expression.value(|name| {
+                let [value] = inputs.variable(name, &candidates, &[ServerId(1)])?;
+                Some(value)
+            });
             assert_eq!(actual.to_bits(), expected.to_bits(), "{text}: {actual}");
         }
     }
