@@ -4,7 +4,9 @@
 //! Keys spread evenly, but most of them move when any server fails or returns. The policy ignores
 //! load, so it has no capacity gate.
 //!
-//! Cost: O(log servers), or O(servers) after a change of the eligible servers. Source: `map_get_server_hash` in HAProxy's `src/lb_map.c`.
+//! Cost: O(log servers), or O(servers) after a change of the eligible servers.
+//!
+//! Source: `map_get_server_hash` in HAProxy's `src/lb_map.c`.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use crate::policy::prelude::*;
 use crate::policy::registry::PolicyConfig;
 
 /// The number of positions per unit of weight. It lets fractional weights get their exact share.
-const POSITIONS_PER_WEIGHT: f64 = 1024.0;
+pub(crate) const POSITIONS_PER_WEIGHT: f64 = 1024.0;
 
 settings! {
     /// The `modulo_hash` policy, which comes from HAProxy, has no settings.
@@ -40,6 +42,7 @@ impl Parameters for ModuloHashConfig {
             hasher: context.hasher,
             tracker: ChangeTracker::default(),
             was_eligible: vec![false; context.servers as usize],
+            server_list_changes: 0,
             ends: Vec::new(),
         })
     }
@@ -57,16 +60,21 @@ impl PolicyConfig {
 struct ModuloHash {
     weights: Arc<[f64]>,
     hasher: Hasher,
+    /// Requests are no changes here, because a scenario cannot make this policy skip a server at its `limit`.
     tracker: ChangeTracker,
     /// Whether each server is in `ends`.
     was_eligible: Vec<bool>,
-    /// The eligible servers, each after the end of its positions.
+    /// [`Candidates::server_list_changes`] at the last selection.
+    server_list_changes: u32,
+    /// The eligible servers in the order of their positions, each with the end of its positions.
     ends: Vec<(u64, ServerId)>,
 }
 
 impl Policy for ModuloHash {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
-        let mut has_changed = false;
+        // A new subset can have the same servers in another order.
+        let mut has_changed = self.server_list_changes != candidates.server_list_changes();
+        self.server_list_changes = candidates.server_list_changes();
         self.tracker.update(candidates, |server| {
             let is_eligible = candidates.is_eligible(server, Gate::Off);
             let was_eligible = std::mem::replace(&mut self.was_eligible[server], is_eligible);
@@ -94,12 +102,26 @@ impl Policy for ModuloHash {
     fn tracks_reports(&self) -> bool {
         false
     }
+}
 
-    fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        self.tracker.mark(server);
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::tests::{candidates, policy_context, view};
+    use crate::policy::view::subset::ServerSubset;
+    use crate::util::rng::{Purpose, stream};
 
-    fn on_response(&mut self, server: ServerId, _: &ServerState, _: &AttemptResult) {
-        self.tracker.mark(server);
+    #[test]
+    fn the_positions_follow_the_order_of_the_subset() {
+        let mut draws = stream(1, 0, Purpose::Policy, 0);
+        let mut policy = ModuloHashConfig {}.build(&policy_context(2, 1), NodeId(0), &mut draws);
+        let mut view = view(2, 1);
+
+        let selected = [[0, 1], [1, 0]].map(|ids| {
+            let members = ids.map(ServerId).to_vec();
+            view.edit(&mut *policy).set_subset(ServerSubset { members });
+            policy.choose(&candidates(&view, 0, None).within_subset(), &mut draws)
+        });
+        assert!(selected[0].is_some() && selected[0] != selected[1]);
     }
 }
