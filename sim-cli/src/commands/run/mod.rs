@@ -106,7 +106,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     let planned = args.load(custom)?;
 
     if let Some(log) = &args.log {
-        disk::check_replaceable(log, request_log::HEADER)?;
+        disk::check_replaceable(log, lbsim_trace::RequestLog::HEADER)?;
     }
     let access = Access {
         metrics: &shared.planned_metrics(&planned.sweep)?,

@@ -14,14 +14,20 @@ impl FifoServer {
         self.attempts.entries.last().map_or(0, |last| last.0)
     }
 
+    /// Returns the number of attempts in service or queued at the tick boundary `at_ns`.
+    #[inline]
+    pub(in crate::server) fn load(&mut self, at_ns: Nanos) -> usize {
+        self.complete_before(at_ns);
+        self.attempts.in_system().len()
+    }
+
     /// Returns the state at the tick boundary `at_ns`.
     pub(in crate::server) fn snapshot(
         &mut self,
         params: &RunParams,
         at_ns: Nanos,
     ) -> ServerSnapshot {
-        self.complete_before(at_ns);
-        let in_server = self.attempts.in_system().len();
+        let in_server = self.load(at_ns);
         Self::describe(params, self.group, in_server, self.latency, at_ns)
     }
 
