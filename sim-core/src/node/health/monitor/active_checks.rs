@@ -25,6 +25,13 @@ impl HealthMonitor {
         }
     }
 
+    /// Applies the passed checks that have needed no control step of their own.
+    pub(super) fn apply_confirmations(&mut self, step: &ControlStep<'_>) {
+        if let Some(checks) = &mut self.checks {
+            checks.apply_confirmations(step.params, step.quantum);
+        }
+    }
+
     /// Reacts to the servers that have actually gone down or come up in this control step.
     pub(super) fn on_actual_changes(&mut self, step: &ControlStep<'_>) {
         let Some(checks) = &mut self.checks else {

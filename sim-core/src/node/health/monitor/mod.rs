@@ -142,6 +142,7 @@ impl HealthMonitor {
     /// Runs one control step: processes heartbeats, health checks and outlier detection, and
     /// updates `view`. While the node is down, only its timers advance.
     pub(crate) fn apply(&mut self, step: &ControlStep<'_>, view: &mut ViewEditor<'_>) {
+        self.apply_confirmations(step);
         self.server_list.give_up_on_unheard(step, view);
 
         let merged = view.take_merge_records();
@@ -294,6 +295,7 @@ impl HealthMonitor {
             }
         }
 
+        self.apply_confirmations(step);
         self.checks.iter_mut().for_each(HealthChecker::reset);
         self.detector.iter_mut().for_each(OutlierDetector::reset);
         self.slow_start.iter_mut().for_each(SlowStarts::reset);

@@ -297,8 +297,10 @@ impl ServerList {
             }
         }
 
-        let later = self.tombstones.split_off(&(step.quantum + 1, ServerId(0)));
-        for (_, server) in std::mem::replace(&mut self.tombstones, later) {
+        while let Some(&(expiry, server)) = self.tombstones.first()
+            && expiry <= step.quantum
+        {
+            self.tombstones.pop_first();
             if view.reasons(server).has(BlockReasons::GONE) && !step.actual.is_up(server) {
                 view.forget(server);
             }
