@@ -9,14 +9,14 @@ use super::run_size::estimate_size;
 // The times below are wall-clock times on one thread, measured with 40 servers and four load
 // balancers.
 
-/// The time to simulate one control step, in which the engine handles heartbeats and faults.
-const STEP_NS: f64 = 2_000.0;
+/// The time to simulate one control step that only handles heartbeats or health checks.
+const STEP_NS: f64 = 300.0;
 /// The time to simulate the sending of one heartbeat.
 const SEND_NS: f64 = 100.0;
 /// The time to simulate the arrival of one heartbeat at one load balancer.
 const RECEIVE_NS: f64 = 15.0;
 /// The time to simulate one health check and its response.
-const CHECK_NS: f64 = 1_000.0;
+const CHECK_NS: f64 = 600.0;
 
 /// Heartbeats and health checks count as slow if simulating them takes at least 30 s. Below that,
 /// waiting is less trouble for the user than changing the scenario.
@@ -148,10 +148,11 @@ mod tests {
 
     #[test]
     fn a_sparse_day_is_slow_unless_its_heartbeats_wait() {
-        // 40 servers send 34,560,000 heartbeats per day.
+        // 40 servers send 34,560,000 heartbeats per day. The expected counts are those of one of five runs.
         for (keys, expected) in [
             ("", None),
             ("faults = [{ crash = {} }]", None),
+            ("faults = [{ balancer_crash = {} }]", None),
             ("heartbeat = 'off'", None),
             ("design = 'gossip'", Some([34_560_000, 0])),
             (
@@ -180,9 +181,10 @@ mod tests {
             let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect(keys);
 
             let run = PeriodicWork::estimate(&scenario);
-            let total = PeriodicWork::total_if_slow([run], 1);
-            let counts =
-                total.map(|work| [work.heartbeats, work.checks].map(|count| count.round() as u64));
+            let total = PeriodicWork::total_if_slow([run], 5);
+            let counts = total.map(|work| {
+                [work.heartbeats, work.checks].map(|count| (count / 5.0).round() as u64)
+            });
             assert_eq!(counts, expected, "{keys}");
         }
     }
