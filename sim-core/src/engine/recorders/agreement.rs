@@ -155,6 +155,15 @@ impl Agreement {
         self.update_observers(params, now_ns, statuses, nodes);
     }
 
+    /// Returns whether [`Self::update`] can have something to record while no node joins or leaves.
+    pub(crate) fn is_watching(&self, params: &RunParams) -> bool {
+        let has_observers = params
+            .events
+            .iter()
+            .any(|event| !event.observers.is_empty());
+        has_observers || !self.pending.is_empty()
+    }
+
     /// Returns whether some of the initial nodes do not know each other yet.
     fn is_forming(&self) -> bool {
         self.pending

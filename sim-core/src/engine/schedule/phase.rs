@@ -1,7 +1,7 @@
-//! The order of all systems.
+//! The positions in a schedule at which a program can add systems.
 
 use bevy_ecs::prelude::*;
-use bevy_ecs::schedule::{LogLevel, ScheduleBuildSettings, ScheduleLabel};
+use bevy_ecs::schedule::{LogLevel, ScheduleBuildSettings};
 
 /// A position in a schedule. Each phase holds the system of the same name, or is empty. The phases
 /// run in the order of the variants: first [`Phase::CONTROL`], then [`Phase::REQUESTS`].
@@ -70,16 +70,13 @@ impl Phase {
     }
 }
 
-/// Creates an empty schedule that runs `phases` in order.
+/// Creates an empty schedule for the engine's systems and added systems.
 ///
 /// The schedule fails to build if two systems access the same data in conflicting ways and no order
 /// is set between them, because the results would then depend on the order that Bevy happens to
 /// choose.
-pub(super) fn ordered_schedule(label: impl ScheduleLabel, phases: &[Phase]) -> Schedule {
-    let mut schedule = Schedule::new(label);
-    for pair in phases.windows(2) {
-        schedule.configure_sets((pair[0], pair[1]).chain());
-    }
+pub(super) fn strict_schedule() -> Schedule {
+    let mut schedule = Schedule::default();
     schedule.set_build_settings(ScheduleBuildSettings {
         ambiguity_detection: LogLevel::Error,
         ..ScheduleBuildSettings::default()

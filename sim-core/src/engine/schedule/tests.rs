@@ -1,7 +1,9 @@
 //! Tests of which systems the schedules hold, and of their order.
 
+use bevy_ecs::prelude::*;
 use bevy_ecs::schedule::{ScheduleBuildError, ScheduleBuildWarning};
 
+use super::phase::strict_schedule;
 use super::*;
 use crate::engine::components::{Server, View};
 use crate::engine::simulation::{Options, simulate};
@@ -53,7 +55,8 @@ fn count_systems(changes: &str) -> [usize; 2] {
             control, requests, ..
         },
     ) = build(changes);
-    [control, requests].map(|mut schedule| {
+    [control, requests].map(|mut systems| {
+        let schedule = systems.extend();
         schedule.initialize(&mut world).expect("no ambiguity");
         schedule.systems_len()
     })
@@ -61,9 +64,9 @@ fn count_systems(changes: &str) -> [usize; 2] {
 
 #[test]
 fn schedules_with_every_system_have_no_ambiguity() {
-    assert_eq!(count_systems(ALL_FEATURES), [12, 6]);
-    assert_eq!(count_systems(WITH_REGISTRY), [5, 2]);
-    assert_eq!(count_systems(WITH_DISCOVERY), [6, 2]);
+    assert_eq!(count_systems(ALL_FEATURES), [13, 6]);
+    assert_eq!(count_systems(WITH_REGISTRY), [6, 2]);
+    assert_eq!(count_systems(WITH_DISCOVERY), [7, 2]);
 }
 
 #[test]
@@ -105,7 +108,7 @@ fn every_system_gives_the_same_result_on_several_threads() {
 
 #[test]
 fn systems_that_a_scenario_does_not_need_are_left_out() {
-    assert_eq!(count_systems("balancers.count = 3"), [4, 2]);
+    assert_eq!(count_systems("balancers.count = 3"), [5, 2]);
 }
 
 #[test]
@@ -116,8 +119,9 @@ fn a_small_fleet_has_the_same_control_systems_and_the_event_loop() {
     let mut world = world.expect("there is no trace");
     let mut schedules = TickSchedules::new(&mut world);
     schedules.run_tick(&mut world);
-    let counts = [schedules.control, schedules.requests].map(|schedule| schedule.systems_len());
-    assert_eq!(counts, [4, 1]);
+    let counts =
+        [schedules.control, schedules.requests].map(|mut systems| systems.extend().systems_len());
+    assert_eq!(counts, [5, 1]);
 }
 
 #[test]
@@ -129,8 +133,9 @@ fn an_unordered_system_with_conflicting_access_is_an_error() {
             control, requests, ..
         },
     ) = build("balancers.count = 3");
-    for mut schedule in [control, requests] {
-        let error = schedule
+    for mut systems in [control, requests] {
+        let error = systems
+            .extend()
             .add_systems(read_views)
             .initialize(&mut world)
             .err();
@@ -160,7 +165,7 @@ fn nodes_cannot_see_the_true_state_of_servers() {
         selection::selection,
     )
         .chain();
-    let mut schedule = ordered_schedule(Control, &[]);
+    let mut schedule = strict_schedule();
     schedule.add_systems((node_systems, write_servers));
     schedule.initialize(&mut world).expect("no conflict");
 }

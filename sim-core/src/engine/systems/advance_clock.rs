@@ -2,11 +2,11 @@
 
 use super::prelude::*;
 
-/// Moves the [`Clock`] to the next tick in which a schedule is due, and returns which ones are.
+/// Moves the [`Clock`] to the next tick in which work is due, and returns that tick.
 pub(crate) fn advance_clock(
     params: Res<RunParams>,
     mut clock: ResMut<Clock>,
     nodes: Query<&NodeCounters>,
-) -> DueSchedules {
-    clock.advance(&params, columns(nodes))
+) -> NextTick {
+    clock.advance(&params, || nodes.iter().all(NodeCounters::is_done))
 }
