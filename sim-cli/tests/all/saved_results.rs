@@ -192,7 +192,7 @@ fn an_edited_plan_is_refused() {
     ] {
         sandbox.write("out/manifest.json", &manifest);
         sandbox.edit_manifest("out", |manifest| {
-            *manifest.pointer_mut(pointer).expect(pointer) = value
+            *manifest.pointer_mut(pointer).expect(pointer) = value;
         });
         sandbox.assert_rejects("sweep out", "`out`");
     }

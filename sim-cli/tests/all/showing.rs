@@ -64,7 +64,7 @@ fn the_stored_scenarios_count_and_not_the_inputs() {
 
     // To a later release, the same file can mean something else, or be invalid.
     sandbox.edit_manifest("out", |manifest| {
-        manifest["inputs"]["scenario"] = "gone = 1".into()
+        manifest["inputs"]["scenario"] = "gone = 1".into();
     });
     assert_eq!(sandbox.stdout("sweep out --verbose"), screen);
 }

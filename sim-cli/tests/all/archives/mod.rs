@@ -187,7 +187,7 @@ fn the_scenarios_of_the_format_0_are_reconstructed_exactly() {
 fn the_tables_of_the_format_0_correct_the_plan() {
     let (sandbox, expected) = unpack(UNNUMBERED[0]);
     sandbox.edit_manifest("times", |manifest| {
-        manifest["engine"] = "0.1.0 unknown".into()
+        manifest["engine"] = "0.1.0 unknown".into();
     });
     assert_includes(
         &summarize(&print(&sandbox, &show("times"))),
@@ -215,7 +215,7 @@ fn merging_keeps_the_earlier_tables_of_another_engine() {
     let (sandbox, _) = unpack(UNNUMBERED[1]);
     sandbox.write("shard-0/timeseries.csv", "earlier");
     sandbox.edit_manifest("shard-0", |manifest| {
-        manifest["files"] = ["timeseries.csv"].into()
+        manifest["files"] = ["timeseries.csv"].into();
     });
 
     assert_contains(&sandbox.lbsim("sweep shard-0 shard-1").2, &["Moved"]);
