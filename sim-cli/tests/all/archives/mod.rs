@@ -139,6 +139,9 @@ fn every_stored_field_and_time_series_is_read() {
         let old: Value = serde_json::from_str(&manifest).expect("JSON");
         let new: Value =
             serde_json::from_str(&sandbox.read(&format!("{copy}/manifest.json"))).expect("JSON");
+        for field in old.as_object().expect("an object").keys() {
+            assert!(new.get(field).is_some(), "{directory}/{field} is gone");
+        }
         for field in ["engine", "ids", "inputs", "plan"] {
             assert_includes(&new[field], &old[field], &format!("{directory}/{field}"));
         }
