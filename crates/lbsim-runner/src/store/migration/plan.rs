@@ -70,14 +70,15 @@ pub(super) fn reconstruct(
     let manifest = &manifests[0];
     let refuse = |cause: &str| manifest.refuse(directories[0], cause);
     let loader = Loader::new(Path::new(""), custom);
-    let mut sweep = Sweep::restore(inputs.clone(), loader).map_err(|failure| {
-        let cause = failure
-            .errors
-            .first()
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        refuse(&format!("their command cannot be planned again: {cause}"))
-    })?;
+    let mut sweep =
+        Sweep::restore_with_all_log_checks(inputs.clone(), loader).map_err(|failure| {
+            let cause = failure
+                .errors
+                .first()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            refuse(&format!("their command cannot be planned again: {cause}"))
+        })?;
 
     let index = Index::read(directories)?;
     let finished = manifests.iter().position(Manifest::is_finished);
