@@ -52,9 +52,9 @@ struct Record {
 }
 
 impl Record {
-    /// Counts the instructions per request that this build needs for the row's configuration.
-    fn measure(&self) -> Result<f64, Failure> {
-        let cell = GridCell {
+    /// Returns the row's configuration.
+    fn cell(&self) -> GridCell {
+        GridCell {
             servers: self.servers,
             nodes: self.nodes,
             policy: self.policy.clone(),
@@ -62,8 +62,7 @@ impl Record {
             workload: self.workload,
             requests: REQUESTS,
             times_systems: false,
-        };
-        cell.count_instructions_per_request()
+        }
     }
 
     /// Prints how `count` compares with the recorded count, and returns whether it is within the limit.
@@ -120,7 +119,7 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
 
     let mut has_risen = false;
     for record in &mut records {
-        let count = record.measure()?;
+        let count = record.cell().count_instructions_per_request()?;
         let is_within_limit = record.report(count);
         has_risen |= !is_within_limit;
 
@@ -142,4 +141,36 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_runner::plan::Job;
+    use sim_core::util::time::seconds;
+
+    use super::*;
+
+    #[test]
+    fn the_estimated_time_of_a_run_is_within_a_factor_of_two_of_its_instructions() {
+        const INSTRUCTIONS_PER_NS: f64 = 6.0;
+
+        let recorded = include_str!("../instructions.csv").as_bytes();
+        let mut misses = Vec::new();
+        for record in csv::Reader::from_reader(recorded).into_deserialize() {
+            let record: Record = record.expect("a row");
+            // The size of a log is unknown until it is read.
+            if record.workload == Workload::Log {
+                continue;
+            }
+            let scenario = record.cell().scenario().expect("valid");
+            let requests = scenario.arrivals_per_s() * seconds(scenario.duration_ns);
+            let estimate_ns = Job::estimate(&scenario).without_baseline().cost_ns as f64 / requests;
+
+            let ratio = estimate_ns * INSTRUCTIONS_PER_NS / record.instructions_per_request;
+            if !(0.5..=2.0).contains(&ratio) {
+                misses.push(format!("{ratio:.2}: {record:?}"));
+            }
+        }
+        assert!(misses.is_empty(), "{misses:#?}");
+    }
 }

@@ -14,7 +14,7 @@ use crate::support::sandbox::{Row, Sandbox, number, run, toml_files};
 use crate::support::scope::is_campaign;
 
 /// Only a campaign compares the examples whose estimated run time exceeds this.
-const MAX_QUICK_COST_NS: u64 = 400_000_000;
+const MAX_QUICK_COST_NS: u64 = 100_000_000;
 
 fn read_beside(file: &Path, name: &str) -> Result<String, String> {
     fs::read_to_string(file.with_file_name(name)).map_err(|error| error.to_string())

@@ -8,26 +8,29 @@ use sim_core::util::time::{Nanos, seconds};
 use super::periodic_work::PeriodicWork;
 use super::run_size::estimate_size;
 
-// `Job::estimate` adds up the following costs. Each cost is wall-clock time on one thread.
+// `Job::estimate` adds up the following costs. Each cost is wall-clock time on one thread that runs six
+// instructions per nanosecond. A test in `bench-harness` compares the sum with recorded instruction counts.
 
-/// The base cost of simulating a request, measured with 1,000 servers.
-const REQUEST_NS: f64 = 200.0;
+/// The base cost of simulating a request. It lies between those of `two_choices` and `adaptive`.
+const REQUEST_NS: f64 = 350.0;
+/// The extra cost per request in the event loop, which has no fixed cost per tick.
+const EVENT_LOOP_NS: f64 = 200.0;
 /// The extra cost per request if load balancers must keep state for each request, as they do for
 /// timeouts or retries.
-const STORED_NS: f64 = 400.0;
+const STORED_NS: f64 = 130.0;
 /// The extra cost per request if servers must simulate each completion as a separate event, for
 /// example because a fault slows them down.
-const EVENT_NS: f64 = 600.0;
+const EVENT_NS: f64 = 220.0;
 /// The cost of examining one server, for a policy that scans all servers for every request.
 const SERVER_SCAN_NS: f64 = 15.0;
 /// Like `SERVER_SCAN_NS`, but for a policy that evaluates a formula for each server.
-const FORMULA_SCAN_NS: f64 = 120.0;
+const FORMULA_SCAN_NS: f64 = 45.0;
 /// The cost of telling one load balancer the true state of one server. With `view.oracle`, this
 /// happens for every load balancer and server once per `engine.quantum`.
 const ORACLE_UPDATE_NS: f64 = 25.0;
-/// The fixed cost of one tick of the simulated clock, measured with four load balancers. Ticks in
+/// The fixed cost of one tick outside the event loop, measured with four load balancers. Ticks in
 /// which nothing happens are not counted.
-const TICK_NS: f64 = 3_000.0;
+const TICK_NS: f64 = 1_200.0;
 /// The number of ticks in which a request causes work: arrival, dispatch, service and response.
 const TICKS_PER_REQUEST: f64 = 4.0;
 
@@ -69,8 +72,13 @@ impl Job {
         let Scenario { engine, nodes, .. } = scenario;
         let (run_length_s, requests) = estimate_size(scenario);
         let servers = f64::from(scenario.server_count());
-        // With little traffic, most ticks have nothing to do.
-        let busy_ticks = (run_length_s / seconds(engine.tick_ns)).min(requests * TICKS_PER_REQUEST);
+        let clock_ns = if scenario.fits_event_loop() {
+            requests * EVENT_LOOP_NS
+        } else {
+            // With little traffic, most ticks have nothing to do.
+            let ticks = run_length_s / seconds(engine.tick_ns);
+            ticks.min(requests * TICKS_PER_REQUEST) * TICK_NS
+        };
 
         // An oracle updates each load balancer's view of each server in every quantum.
         let oracle_steps = if scenario.reports.oracle {
@@ -82,7 +90,7 @@ impl Job {
 
         requests * Self::estimate_request_ns(scenario)
             + PeriodicWork::estimate(scenario).cost_ns
-            + busy_ticks * TICK_NS
+            + clock_ns
             + oracle_updates * ORACLE_UPDATE_NS
     }
 
