@@ -199,6 +199,31 @@ fn the_tables_of_the_format_0_correct_the_plan() {
     );
 }
 
+/// A plan of this build has no log check if the check is much slower than the other runs.
+#[test]
+fn a_stored_log_check_is_read_even_if_this_build_would_skip_it() {
+    for name in archive::list() {
+        let (sandbox, _) = unpack(&name);
+        let is_checked = || !print(&sandbox, &show("checked")).contains("unchecked_replay");
+        // The first build has simulated no log checks.
+        let expected = name != UNNUMBERED[0];
+        assert_eq!(is_checked(), expected, "{name}");
+
+        sandbox.edit_manifest("checked", |manifest| {
+            let short_runs = serde_json::json!({
+                "option": "--duration",
+                "arguments": ["100ms"],
+                "key": "duration",
+                "is_axis": false,
+                "values": [{ "label": "100ms", "overrides": [["duration", "'100ms'"]] }],
+            });
+            let changes = manifest["inputs"]["changes"].as_array_mut();
+            changes.expect("a list").push(short_runs);
+        });
+        assert_eq!(is_checked(), expected, "{name}");
+    }
+}
+
 #[test]
 fn a_table_that_lacks_rows_hides_no_run() {
     let (sandbox, expected) = unpack(UNNUMBERED[1]);
