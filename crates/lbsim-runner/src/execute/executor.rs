@@ -175,7 +175,7 @@ impl Executor {
 /// Decides which job starts next, within the limits on workers and memory.
 struct JobQueue {
     jobs: BTreeMap<RunId, Job>,
-    /// The runs that have not started, with the longest last.
+    /// The runs that have not started, in the reverse of the order in which they start.
     waiting: Vec<RunId>,
     running: usize,
     max_running: usize,
@@ -188,7 +188,10 @@ impl JobQueue {
     fn new(jobs: BTreeMap<RunId, Job>, max_running: usize, budget_bytes: u64) -> Self {
         // Equally long jobs start in the order of the plan.
         let mut waiting: Vec<RunId> = jobs.keys().copied().collect();
-        waiting.sort_by_cached_key(|id| (jobs[id].cost_ns, Reverse(*id)));
+        waiting.sort_by_cached_key(|id| {
+            let job = &jobs[id];
+            (job.is_baseline_of_others, job.cost_ns, Reverse(*id))
+        });
         Self {
             jobs,
             waiting,
@@ -251,6 +254,7 @@ mod tests {
             let job = Job {
                 cost_ns,
                 has_baseline: false,
+                is_baseline_of_others: false,
                 bytes,
                 retained_bytes: 0,
                 server_series_ns: None,

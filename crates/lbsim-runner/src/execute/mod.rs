@@ -18,12 +18,12 @@ use std::time::Instant;
 
 use sim_core::UserError;
 use sim_core::config::{Arrivals, Scenario};
-use sim_core::metrics::incident::{SharedBaseline, Timeline};
+use sim_core::metrics::incident::Timeline;
 use sim_core::metrics::run_metrics::RunMetrics;
 use sim_core::metrics::run_result::{RunResult, SeriesBin};
 use sim_core::util::format::format_bytes;
 
-use self::baselines::Baselines;
+use self::baselines::{BaselineShare, Baselines};
 pub use self::error::ExecuteError;
 pub use self::executor::{Executor, Progress, with_thread_pool};
 pub use self::run::{Cost, FailedRun, Run, Runs};
@@ -56,8 +56,8 @@ impl Executor {
         ids: impl IntoIterator<Item = RunId>,
         save: impl Fn(RunId, &Run) -> Result<(), E> + Sync,
     ) -> Result<Option<Runs>, E> {
-        let jobs = ids.into_iter().map(|id| (id, plan.job(id))).collect();
-        let baselines = Baselines::new(plan, &jobs);
+        let mut jobs = ids.into_iter().map(|id| (id, plan.job(id))).collect();
+        let baselines = Baselines::new(plan, &mut jobs);
         let execute = |id: RunId, threads| {
             let Some(run) = self.run_job(plan, id, &baselines.take(id), threads)? else {
                 return Ok(None);
@@ -110,21 +110,20 @@ impl Executor {
         &self,
         plan: &Plan,
         id: RunId,
-        baseline: &SharedBaseline,
+        share: &BaselineShare,
         threads: usize,
     ) -> Result<Option<Run>, ExecuteError> {
         let started = Instant::now();
         let RunSpec { scenario, job, .. } = plan.spec(id);
-        let skips_baseline = baseline.is_known();
 
         let simulated = catch_panic(scenario, || {
             let replication = Replication {
                 number: id.replication,
-                baseline,
+                share,
             };
-            let result =
+            let simulated =
                 self.simulate_replication(job, scenario, replication, threads, &plan.loader, None)?;
-            Ok(result.map(|result| (RunMetrics::from_result(scenario, &result), result)))
+            Ok(simulated.map(|run| (RunMetrics::from_result(scenario, &run.result), run)))
         });
         plan.loader
             .check_trace_unchanged(scenario)
@@ -135,12 +134,9 @@ impl Executor {
         let mut details = None;
         let outcome = match simulated {
             Ok(None) => return Ok(None),
-            Ok(Some((metrics, result))) => {
-                requests = if skips_baseline {
-                    result.total.arrived
-                } else {
-                    count_simulated_requests(&result)
-                };
+            Ok(Some((metrics, run))) => {
+                let result = run.result;
+                requests = run.requests;
                 timeline = extract_timeline(scenario, &result);
                 if plan.needs.keep != Keep::Metrics {
                     details = Some(Arc::new(result));
@@ -204,16 +200,6 @@ fn extract_timeline(scenario: &Scenario, result: &RunResult) -> Option<Timeline>
         errors: list(|bin| (bin.counts.error_rate() * bin.counts.arrived as f64).round() as u64),
         p99_ns: list(|bin| bin.latency_p99_ns),
     })
-}
-
-/// Counts the requests that were simulated for a run. If the run has a baseline simulation without
-/// faults, the baseline's requests count too.
-fn count_simulated_requests(run: &RunResult) -> u64 {
-    let baseline = run
-        .incident
-        .as_ref()
-        .and_then(|incident| incident.baseline.as_ref());
-    run.total.arrived + baseline.map_or(0, |baseline| baseline.simulated_requests)
 }
 
 /// Calls `work` and turns a panic into an error, so that the other runs can continue. `scenario` is

@@ -4,10 +4,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, RunError, Simulation};
-use sim_core::metrics::incident::{BaselineRole, SharedBaseline};
+use sim_core::metrics::incident::BaselineRole;
 use sim_core::metrics::run_result::{Frame, RunResult};
 use sim_core::util::time::Nanos;
 
+use super::baselines::BaselineShare;
 use super::executor::Executor;
 use super::memory_guard::{MemoryGuard, check_size};
 use crate::plan::Job;
@@ -26,7 +27,14 @@ pub struct FrameSink<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct Replication<'a> {
     pub number: u32,
-    pub baseline: &'a SharedBaseline,
+    pub share: &'a BaselineShare,
+}
+
+/// The result of a run.
+pub(super) struct Simulated {
+    pub result: RunResult,
+    /// The requests of the run, and of any baseline that the run has simulated itself.
+    pub requests: u64,
 }
 
 /// Why a simulation has no result.
@@ -59,69 +67,77 @@ impl Executor {
     ) -> Result<Option<RunResult>, RunError> {
         let replication = Replication {
             number: replication,
-            baseline: &SharedBaseline::default(),
+            share: &BaselineShare::default(),
         };
-        self.simulate_replication(job, scenario, replication, threads, loader, frames)
+        let simulated =
+            self.simulate_replication(job, scenario, replication, threads, loader, frames)?;
+        Ok(simulated.map(|simulated| simulated.result))
     }
 
-    /// Like [`Self::simulate`], but skips a baseline that another run has simulated.
+    /// Like [`Self::simulate`], but shares the baseline with other runs.
     pub(super) fn simulate_replication(
         &self,
         job: &Job,
         scenario: &Scenario,
-        Replication {
-            number: replication,
-            baseline,
-        }: Replication<'_>,
+        Replication { number, share }: Replication<'_>,
         threads: usize,
         loader: &Loader,
         mut frames: Option<FrameSink<'_>>,
-    ) -> Result<Option<RunResult>, RunError> {
+    ) -> Result<Option<Simulated>, RunError> {
         // A failed allocation would abort the process, with all its other runs.
         check_size(scenario)?;
 
         let single_run = job.without_baseline();
-        if baseline.is_known() {
-            self.progress.done_ns.fetch_add(single_run.cost_ns, Relaxed);
-        }
-        let mut simulate = |role| {
-            let is_baseline = matches!(role, BaselineRole::Measure);
+        let simulated_scenario = share.measures_for.as_deref().unwrap_or(scenario);
+        let mut requests = 0;
+        let mut has_own_baseline = false;
+        let mut simulate = |role| -> Result<RunResult, Interruption> {
+            let is_own_baseline = job.has_baseline && matches!(role, BaselineRole::Measure);
+            has_own_baseline |= is_own_baseline;
+
             let mut options = prepare_options(scenario, threads, loader, role)?;
-            if is_baseline {
-                return self.simulate_once(&single_run, scenario, replication, options, None);
+            let mut sink = None;
+            if !is_own_baseline {
+                sink = frames.take();
+                options.frame_ns = match &sink {
+                    Some(sink) => Some(sink.interval_ns),
+                    None => job.server_series_ns,
+                };
+                options.cluster_frames = sink.is_some();
             }
 
-            options.frame_ns = match &frames {
-                Some(sink) => Some(sink.interval_ns),
-                None => job.server_series_ns,
-            };
-            options.cluster_frames = frames.is_some();
-            self.simulate_once(&single_run, scenario, replication, options, frames.take())
+            let simulation = Simulation::new(simulated_scenario, number, options)?;
+            let result = self.finish_simulation(simulation, &single_run, scenario, sink)?;
+            requests += result.total.arrived;
+            Ok(result)
         };
 
-        let result = if job.has_baseline {
-            baseline.run(scenario, simulate)
+        let outcome = if job.has_baseline {
+            share.baseline.run(scenario, simulate)
+        } else if share.measures_for.is_some() {
+            share.baseline.run_fault_free(simulated_scenario, simulate)
         } else {
             simulate(BaselineRole::None)
         };
-        match result {
-            Ok(result) => Ok(Some(result)),
+        if job.has_baseline && !has_own_baseline {
+            self.progress.done_ns.fetch_add(single_run.cost_ns, Relaxed);
+        }
+
+        match outcome {
+            Ok(result) => Ok(Some(Simulated { result, requests })),
             Err(Interruption::Stopped) => Ok(None),
             Err(Interruption::Failed(error)) => Err(error),
         }
     }
 
-    /// Runs one simulation and updates the progress.
-    fn simulate_once(
+    /// Runs one `simulation` of `scenario` to its end, and updates the progress.
+    fn finish_simulation(
         &self,
+        mut simulation: Simulation,
         job: &Job,
         scenario: &Scenario,
-        replication: u32,
-        options: Options,
         mut frames: Option<FrameSink<'_>>,
     ) -> Result<RunResult, Interruption> {
-        let mut simulation = Simulation::new(scenario, replication, options)?;
-
         let mut reported_ns = 0;
         let mut report_progress = |fraction: f64| {
             let done_ns = (job.cost_ns as f64 * fraction.min(1.0)) as u64;

@@ -44,6 +44,8 @@ pub struct Job {
     /// Whether the job first simulates a baseline: the same requests without the faults. See
     /// [`Scenario::needs_baseline`].
     pub has_baseline: bool,
+    /// Whether the run has no fault, and spares other runs their baseline. It then starts before them.
+    pub is_baseline_of_others: bool,
     /// The estimated peak memory of the run.
     pub bytes: u64,
     /// The part of `bytes` that the result still occupies after the run.
@@ -59,6 +61,7 @@ impl Job {
         let mut job = Self {
             cost_ns: Self::estimate_simulation_ns(scenario) as u64,
             has_baseline: scenario.needs_baseline(),
+            is_baseline_of_others: false,
             bytes: memory::estimate(scenario).total_bytes,
             retained_bytes: 0,
             server_series_ns: None,

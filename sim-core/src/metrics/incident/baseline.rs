@@ -30,9 +30,10 @@ pub fn run_with_baseline<E>(
     SharedBaseline::default().run(scenario, simulate)
 }
 
-/// The baseline of all runs that have the same replication and the same [`Self::key`], once one has simulated it.
+/// The baseline of all runs that have the same replication and the same [`Self::key`]. The first run simulates the
+/// baseline, and the others wait for it. They simulate their own if the first run has none that suits them.
 #[derive(Debug, Default)]
-pub struct SharedBaseline(OnceLock<Baseline>);
+pub struct SharedBaseline(OnceLock<Option<Baseline>>);
 
 impl SharedBaseline {
     /// Returns a value that is equal for two scenarios if they can share their baselines, as a crash and a hang at
@@ -45,12 +46,15 @@ impl SharedBaseline {
         )
     }
 
-    /// Returns whether [`Self::run`] will skip the baseline.
-    pub fn is_known(&self) -> bool {
-        self.0.get().is_some()
+    /// Returns the scenario whose result [`Self::run_fault_free`] gives, or `None` if the baseline of `scenario`
+    /// keeps a fault.
+    pub fn fault_free_scenario(scenario: &Scenario) -> Option<Scenario> {
+        let mut baseline = scenario.without_incident();
+        baseline.has_default_p99_limit = false;
+        baseline.faults.is_empty().then_some(baseline)
     }
 
-    /// Like [`run_with_baseline`], but simulates the baseline only if no other run has.
+    /// Like [`run_with_baseline`], but simulates the baseline only if no other run does.
     ///
     /// # Errors
     /// Returns the first error of `simulate`.
@@ -62,31 +66,73 @@ impl SharedBaseline {
         if !scenario.needs_baseline() {
             return simulate(BaselineRole::None);
         }
-        if let Some(baseline) = self.0.get() {
-            return simulate(BaselineRole::CompareWith(baseline.clone().into()));
-        }
 
-        let result = simulate(BaselineRole::Measure)?;
-        // The bin of a lost request depends on the stalls, which the key leaves out.
-        let suits_others = result.total.count(RequestOutcome::Lost) == 0;
-        let baseline = take_baseline(scenario, result);
-        if suits_others {
-            self.0.get_or_init(|| baseline.clone());
-        }
+        // The rest of the result is dropped here, so that it takes no memory during the next simulation.
+        let own = self.measure_if_first(scenario, &mut simulate)?;
+        let baseline = match (own.map(|(baseline, _)| baseline), self.0.get()) {
+            (Some(own), _) => own,
+            (None, Some(Some(shared))) => shared.clone(),
+            (None, _) => split_result(scenario, simulate(BaselineRole::Measure)?).0,
+        };
         simulate(BaselineRole::CompareWith(baseline.into()))
+    }
+
+    /// Returns the result of the [`Self::fault_free_scenario`] of `scenario`. The same simulation measures the
+    /// baseline for the other runs. `simulate` must simulate `scenario` in the role that it is given.
+    ///
+    /// # Errors
+    /// Returns the error of `simulate`.
+    pub fn run_fault_free<E>(
+        &self,
+        scenario: &Scenario,
+        mut simulate: impl FnMut(BaselineRole) -> Result<RunResult, E>,
+    ) -> Result<RunResult, E> {
+        match self.measure_if_first(scenario, &mut simulate)? {
+            Some((_, result)) => Ok(result),
+            None => Ok(split_result(scenario, simulate(BaselineRole::Measure)?).1),
+        }
+    }
+
+    /// Simulates the baseline and shares it. If another run is first, waits for that run and returns `None`.
+    fn measure_if_first<E>(
+        &self,
+        scenario: &Scenario,
+        simulate: impl FnOnce(BaselineRole) -> Result<RunResult, E>,
+    ) -> Result<Option<(Baseline, RunResult)>, E> {
+        let mut own = None;
+        self.0.get_or_init(|| {
+            let outcome = simulate(BaselineRole::Measure);
+            let outcome = own.insert(outcome.map(|result| split_result(scenario, result)));
+            let (baseline, result) = outcome.as_ref().ok()?;
+            // The bin of a lost request depends on the stalls, which the key leaves out.
+            (result.total.count(RequestOutcome::Lost) == 0).then(|| baseline.clone())
+        });
+        own.transpose()
     }
 }
 
-/// Returns the baseline that `result` has measured. The rest of the result is dropped, so that it takes no
-/// memory during the next simulation.
-fn take_baseline(scenario: &Scenario, result: RunResult) -> Baseline {
+/// Splits the `result` of [`BaselineRole::Measure`] into the baseline, and what the run would have given without
+/// the bins of the faults.
+fn split_result(scenario: &Scenario, mut result: RunResult) -> (Baseline, RunResult) {
     // The report asks for this only if the faults at 0 s may have overloaded the baseline.
     let has_growing_queues =
         scenario.baseline_keeps_setup() && baseline_queues_keep_growing(scenario, &result);
 
-    let mut baseline = result.baseline.expect("the run has measured a baseline");
+    let mut baseline = result
+        .baseline
+        .take()
+        .expect("the run has measured a baseline");
     baseline.totals.has_growing_queues = has_growing_queues;
-    baseline
+
+    let result = RunResult {
+        periods: Vec::new(),
+        period_latencies: Vec::new(),
+        incident: None,
+        during_latency: PackedHistogram::default(),
+        afterward_latency: PackedHistogram::default(),
+        ..result
+    };
+    (baseline, result)
 }
 
 /// The part that a run plays in the comparison of an incident with its [`Baseline`]. See
