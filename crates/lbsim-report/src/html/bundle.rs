@@ -52,9 +52,13 @@ pub fn inline_assets(document: &str, assets: &[Asset]) -> String {
     for Asset { name, content } in assets {
         let link = format!("<link rel=\"stylesheet\" href=\"{name}\">");
         let script = format!("<script src=\"{name}\"></script>");
-        document = document
-            .replace(&link, &format!("<style>{content}</style>"))
-            .replace(&script, &format!("<script>{content}</script>"));
+        for (reference, element) in [(link, "style"), (script, "script")] {
+            // `replace` would copy a large report for each asset.
+            if document.contains(&reference) {
+                let inline = format!("<{element}>{content}</{element}>");
+                document = document.replace(&reference, &inline);
+            }
+        }
     }
     document
 }

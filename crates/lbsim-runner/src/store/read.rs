@@ -81,12 +81,8 @@ pub fn read(
         .restore(&inputs.records, custom)
         .map_err(refuse)?;
 
-    let own_runs = SavedRuns::read(&plan, &[directory], |_| true)?.runs;
-    let mut runs = own_runs.clone();
-    if directories.len() > 1 {
-        // Read all directories together, so that runs which contradict each other are noticed.
-        runs = SavedRuns::read(&plan, directories, |_| true)?.runs;
-    }
+    // Read all directories together, so that runs which contradict each other are noticed.
+    let runs = SavedRuns::read(&plan, directories, |_| true)?.runs;
     let missing = plan.run_count() - runs.finished.len() as u64;
     if missing > 0 {
         return Err(refuse_missing_runs(directory, &manifests, missing, &plan));
@@ -98,18 +94,24 @@ pub fn read(
         extra_metrics: find_metrics(&manifest.metrics).map_err(refuse)?,
         ..stored_plan.collect(&plan, &runs).map_err(refuse)?
     };
-    runs.finished
-        .retain(|id, run| match own_runs.finished.get(id) {
-            Some(own) => own.outcome.is_err() && run.outcome.is_ok(),
-            None => true,
-        });
+    let mut merged_runs = Runs::default();
+    if directories.len() > 1 {
+        let own_runs = SavedRuns::read(&plan, &[directory], |_| true)?.runs;
+        merged_runs = runs;
+        merged_runs
+            .finished
+            .retain(|id, run| match own_runs.finished.get(id) {
+                Some(own) => own.outcome.is_err() && run.outcome.is_ok(),
+                None => true,
+            });
+    }
     Ok(SavedResults {
         results,
         directory: directory.to_owned(),
         manifest: manifest.clone(),
         stored_plan,
         plan,
-        merged_runs: runs,
+        merged_runs,
     })
 }
 

@@ -1,5 +1,6 @@
 //! Histograms of durations.
 
+mod interval_log;
 mod packed;
 
 use std::fmt;
@@ -7,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use hdrhistogram::Histogram;
 
+pub use self::interval_log::{LoggedInterval, write_interval_log};
 pub use self::packed::PackedHistogram;
 pub(super) use self::packed::{BucketCount, bucket_range_ns};
 use super::time::Nanos;
@@ -161,6 +163,17 @@ impl CoarseHistogram {
         }
     }
 
+    /// Replaces this snapshot with the later snapshot `now`. Returns the `quantile` of the latencies that were
+    /// recorded in between, as [`Self::quantile_ns`] does.
+    pub(crate) fn advance_to(&mut self, now: &Self, quantile: f64) -> Nanos {
+        for (before, now) in self.counts.iter_mut().zip(&now.counts) {
+            *before = now.wrapping_sub(*before);
+        }
+        let quantile_ns = self.quantile_ns(quantile);
+        self.counts.copy_from_slice(&now.counts);
+        quantile_ns
+    }
+
     /// Returns the number of recorded latencies.
     pub(crate) fn count(&self) -> u64 {
         self.counts.iter().copied().map(u64::from).sum()
@@ -171,12 +184,26 @@ impl CoarseHistogram {
     pub(crate) fn quantile_ns(&self, quantile: f64) -> Nanos {
         let total = self.count();
         let rank = (quantile * total as f64).ceil() as u64;
+        if total == 0 {
+            return 0;
+        }
+
+        // Most buckets below the quantile are empty, and the compiler vectorizes the sum of a doubling.
         let mut counted = 0;
-        let bucket = self.counts.iter().position(|&count| {
-            counted += u64::from(count);
-            counted >= rank
-        });
-        bucket.filter(|_| total > 0).map_or(0, Self::upper_bound_ns)
+        for (doubling, counts) in self.counts.chunks(1 << Self::BITS).enumerate() {
+            let sum: u64 = counts.iter().copied().map(u64::from).sum();
+            if counted + sum < rank {
+                counted += sum;
+                continue;
+            }
+            for (offset, &count) in counts.iter().enumerate() {
+                counted += u64::from(count);
+                if counted >= rank {
+                    return Self::upper_bound_ns((doubling << Self::BITS) + offset);
+                }
+            }
+        }
+        0
     }
 }
 
@@ -191,5 +218,10 @@ mod tests {
         let p99 = histogram.quantile_ns(0.99);
         assert!((9_906_930..=9_906_930 * 33 / 32).contains(&p99), "{p99}");
         assert_eq!(histogram.since(&histogram).quantile_ns(0.5), 0);
+
+        let mut snapshot = histogram.clone();
+        histogram.record(5);
+        assert_eq!(snapshot.advance_to(&histogram, 0.99), 31);
+        assert_eq!(snapshot.advance_to(&histogram, 0.99), 0);
     }
 }

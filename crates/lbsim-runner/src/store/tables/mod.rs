@@ -13,12 +13,7 @@ mod writer;
 
 use std::io::{self, Write};
 use std::iter::once;
-use std::time::Duration;
 
-use hdrhistogram::serialization::V2DeflateSerializer;
-use hdrhistogram::serialization::interval_log::{
-    IntervalLogWriterBuilder, IntervalLogWriterError, Tag,
-};
 use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::tables::{
@@ -31,8 +26,9 @@ use sim_core::metrics::columns::{
 };
 use sim_core::metrics::run_metrics::{MetricIndex, latency_quantiles};
 use sim_core::metrics::run_result::RunResult;
+use sim_core::util::histogram::{LoggedInterval, write_interval_log};
 use sim_core::util::statistics::Interval;
-use sim_core::util::time::{MILLISECOND, Nanos, seconds};
+use sim_core::util::time::{Nanos, seconds};
 
 pub use self::axes::Axes;
 use self::names::column_name;
@@ -518,36 +514,22 @@ fn server_names(scenario: &Scenario, run: &RunResult, server: usize) -> [String;
 
 /// Writes the latencies of all runs, in nanoseconds, as an `HdrHistogram` interval log. Each run is
 /// one interval with a tag such as `point3-replication0`.
-fn write_histogram_log(results: &Results, mut out: &mut dyn Write) -> io::Result<()> {
-    let mut serializer = V2DeflateSerializer::new();
-    let mut log = IntervalLogWriterBuilder::new()
-        .add_comment("[Histogram log format version 1.3]")
-        // Tools that read the log parse this comment to find the start time.
-        .add_comment("[StartTime: 0.000 (seconds since epoch), simulated time]")
-        .add_comment(
-            "[Latency of measured requests in ns, as in runs.csv; the interval's maximum in ms]",
-        )
-        .with_max_value_divisor(MILLISECOND as f64)
-        .begin_log_with(&mut out, &mut serializer)?;
-
+fn write_histogram_log(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+    let mut intervals = Vec::new();
     for (number, point) in results.points.iter().enumerate() {
-        let window = point.scenario.window();
-        let start = Duration::from_nanos(window.start);
-        let length = Duration::from_nanos(window.end - window.start);
-
         for run in &point.runs {
             let Ok(metrics) = &run.outcome else { continue };
-            let tag = format!("point{number}-replication{}", run.replication);
-            let histogram = metrics.latency().unpack().to_hdr();
-            match log.write_histogram(&histogram, start, length, Tag::new(&tag)) {
-                Ok(()) => {}
-                // Keep the `ErrorKind`, so that the caller can recognize a full disk.
-                Err(IntervalLogWriterError::IoError(error)) => return Err(error),
-                Err(error) => return Err(io::Error::other(format!("{error:?}"))),
-            }
+            intervals.push(LoggedInterval {
+                tag: format!("point{number}-replication{}", run.replication),
+                time_ns: point.scenario.window(),
+                histogram: metrics.latency(),
+            });
         }
     }
-    Ok(())
+
+    let description =
+        "[Latency of measured requests in ns, as in runs.csv; the interval's maximum in ms]";
+    write_interval_log(description, &intervals, out)
 }
 
 /// Returns three cells: the estimate, and the low and high ends of its confidence interval.
