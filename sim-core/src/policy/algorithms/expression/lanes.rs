@@ -17,6 +17,8 @@ const MAX_ARGUMENTS: usize = 8;
 /// Lanes cannot be compared, because they could take different branches. An expression with a comparison or
 /// a condition therefore fails with [`ErrorKind::Unsupported`], whatever the values are.
 #[derive(Clone, Copy, Default)]
+// The interpreter copies each result. Without the alignment, those loads straddle the preceding stores and stall.
+#[repr(align(16))]
 pub(super) struct Lanes(pub(super) [Real; LANES]);
 
 macro_rules! in_each_lane {

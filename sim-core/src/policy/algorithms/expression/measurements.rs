@@ -21,6 +21,8 @@ pub(super) struct Measurements {
     samples: u64,
     /// Since when requests have been in flight without a gap, or `None` if there is none.
     busy_since_ns: Option<Nanos>,
+    /// While requests are in flight, the later of `busy_since_ns` and the last response.
+    silent_since_ns: Nanos,
     /// The value of `response_ms` while requests are in flight. Storing it spares each selection an `exp`.
     busy_response_ms: f64,
 }
@@ -30,6 +32,7 @@ impl Measurements {
     pub(super) fn record_send(&mut self, at_ns: Nanos, tau_ns: Nanos) {
         if self.busy_since_ns.is_none() {
             self.busy_since_ns = Some(at_ns);
+            self.silent_since_ns = at_ns.max(self.response_ms.updated_ns.unwrap_or(0));
             self.busy_response_ms = self.response_ms.decayed(at_ns, tau_ns);
         }
     }
@@ -46,6 +49,7 @@ impl Measurements {
         };
         observe(&mut self.response_ms, response.latency_ns() as f64 / 1e6);
         self.busy_response_ms = self.response_ms.value;
+        self.silent_since_ns = response.at_ns.max(self.busy_since_ns.unwrap_or(0));
         if !response.lost_to_hedge {
             observe(&mut self.error_rate, f64::from(!response.is_ok()));
         }
@@ -58,11 +62,11 @@ impl Measurements {
     /// is longer.
     #[inline]
     pub(super) fn response_ms(&self, at_ns: Nanos, tau_ns: Nanos) -> f64 {
-        let Some(busy_since_ns) = self.busy_since_ns else {
+        if self.busy_since_ns.is_none() {
             return self.response_ms.decayed(at_ns, tau_ns);
-        };
-        let silent_since_ns = busy_since_ns.max(self.response_ms.updated_ns.unwrap_or(0));
-        let silence_ms = (at_ns - silent_since_ns) as f64 / 1e6;
+        }
+        // The processor converts a signed integer in one instruction.
+        let silence_ms = (at_ns - self.silent_since_ns).cast_signed() as f64 / 1e6;
         silence_ms.max(self.busy_response_ms)
     }
 
