@@ -2,6 +2,7 @@
 
 mod cpu_time;
 mod criterion;
+mod fault_axis;
 mod grid;
 mod instructions;
 mod measure;
