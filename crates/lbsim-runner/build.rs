@@ -7,11 +7,13 @@ use std::env::var;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The source code that determines the result of a run, relative to this package.
-const ENGINE_SOURCES: [&str; 3] = [
+/// The source code that determines the result of a run and the stages of a point, relative to this package.
+const ENGINE_SOURCES: [&str; 5] = [
     "../../sim-core/src",
     "../lbsim-adaptive/src/selector",
     "../lbsim-trace/src",
+    "src/plan",
+    "src/settle",
 ];
 /// The names of the files and directories in them that only tests use, without an extension.
 const TEST_NAMES: [&str; 2] = ["tests", "reference_engine"];
@@ -43,7 +45,7 @@ fn build() -> Result<(), String> {
         .find(|path| path.is_dir())
         .expect("the folder data");
 
-    // In a published package these directories are missing, and the version identifies the engine.
+    // In a published package the other crates are missing, and the version identifies the engine.
     let mut engine = 0;
     for source in ENGINE_SOURCES {
         let directory = package.join(source);

@@ -1,10 +1,12 @@
 //! Runs simulations for commands: shows the progress, stops on a signal, and reports errors.
 
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_runner::execute::{Executor, Runs};
 use lbsim_runner::plan::Plan;
+use lbsim_runner::settle::NextRuns;
 use lbsim_runner::store::{Access, ExecuteOrSaveError, MovedResults, ResultsDir};
 use lbsim_runner::sweep::Sweep;
 use lbsim_runner::util::error::StoreError;
@@ -55,20 +57,23 @@ pub fn announce_wait(directory: &Path) {
     ));
 }
 
-/// Executes the runs of `plan` that `out` lacks, and shows their progress unless `is_quiet` is set.
+/// Executes the runs `next` of `plan`, and shows their progress unless `is_quiet` is set. `out` supplies the runs that it
+/// has saved, and must have started this stage.
 ///
 /// # Errors
 /// A signal such as Ctrl-C stops the runs, or [`ResultsDir::resume`] fails.
 pub fn simulate(
     plan: &Plan,
+    next: NextRuns,
     out: Option<&mut ResultsDir>,
     executor: &Executor,
     is_quiet: bool,
 ) -> Result<Runs, CliError> {
+    executor.progress.stage.store(next.stage, Relaxed);
     let saves_runs = out.is_some();
     let run = || match out {
         Some(out) => out.resume(plan, executor),
-        None => Ok(executor.run_all(plan)?),
+        None => executor.run(plan, next.ids, |_, _| Ok(())),
     };
 
     signals::install_handlers(&executor.stop)?;

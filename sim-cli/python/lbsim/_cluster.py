@@ -46,9 +46,14 @@ class Exchange:
         self._journals = self._execute(executor, threads)
 
     def _execute(self, executor, threads):
-        while not self.batches.exists():
-            yield b""
-        yield from execute(executor, self.batches.read_bytes().splitlines(), threads)
+        """Yields the replies that have arrived, and ends the relay of each stage after its last reply."""
+        while True:
+            while not self.batches.exists():
+                yield b""
+            batches = self.batches.read_bytes().splitlines()
+            self.batches.unlink()
+            yield from execute(executor, batches, threads)
+            self.end.touch()
 
     def format_command(self):
         """Returns the shell command that starts the relay."""
@@ -57,7 +62,7 @@ class Exchange:
         return join(map(str, words))
 
     def poll(self):
-        """Passes on the replies that have arrived, and ends the relay after the last of them."""
+        """Passes on the replies that have arrived. After a failure, ends the relay."""
         try:
             with self.replies.open("ab") as replies:
                 replies.write(next(self._journals))

@@ -3,6 +3,7 @@
     python _relay.py BATCHES REPLIES END
 
 Saves standard input as the file BATCHES. Then prints what is appended to REPLIES, until END exists.
+lbsim starts it once per stage, so it removes END and empties REPLIES at the end.
 Files work on every system, and never block the process with the executor.
 """
 
@@ -28,6 +29,9 @@ def relay(batches, replies, end):
             has_ended = end.exists()
             shutil.copyfileobj(reader, sys.stdout.buffer)
             sys.stdout.buffer.flush()
+
+    replies.write_bytes(b"")
+    end.unlink()
 
 
 if __name__ == "__main__":

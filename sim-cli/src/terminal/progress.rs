@@ -79,7 +79,12 @@ fn describe_progress(progress: &Progress, fraction: f64, elapsed: Duration) -> S
     let runs = progress.runs.load(Relaxed);
     let failed = progress.failed.load(Relaxed);
 
-    let mut parts = vec![format!("{finished} of {runs} runs done")];
+    let mut parts = Vec::new();
+    let stage = progress.stage.load(Relaxed);
+    if stage > 1 {
+        parts.push(format!("stage {stage}"));
+    }
+    parts.push(format!("{finished} of {runs} runs done"));
     if failed > 0 {
         parts.push(format!("{failed} failed"));
     }

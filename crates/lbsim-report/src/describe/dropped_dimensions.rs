@@ -75,10 +75,7 @@ impl<'r> DroppedDimensions<'r> {
     fn find_settled_points(&self, report: &Report) -> Vec<usize> {
         let mut kept: Vec<_> = report.grid.dimensions().collect();
         kept.retain(|dimension| !self.contains(dimension));
-        let needs_longer_times = |point: &usize| {
-            let row = &report.rows[*point];
-            row.is_too_short() || row.times_after_herd.is_some()
-        };
+        let needs_longer_times = |point: &usize| report.rows[*point].is_too_short;
 
         let mut settled = Vec::new();
         for copies in report.grid.groups_by(&kept) {
@@ -160,7 +157,7 @@ mod tests {
         let csv = "x,policy,latency_ms_p99\n1,a,5\n1,b,5\n2,a,7\n2,b,7";
         let mut report = Report::new(&results_from_csv(csv));
         for point in [0, 2, 3] {
-            report.rows[point].suggested_duration_ns = Some(1);
+            report.rows[point].is_too_short = true;
         }
 
         let dropped = DroppedDimensions::find(&report, MetricId::LatencyMsP99.metric());

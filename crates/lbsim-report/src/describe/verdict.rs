@@ -5,7 +5,6 @@ use sim_core::util::format::unique;
 
 use super::slo::name_limit;
 use crate::analysis::report::Row;
-use crate::analysis::verdict::is_at_capacity;
 use crate::format::style;
 
 /// Formats the SLO verdict in color. A missed or unclear verdict also names the limits that cause
@@ -42,7 +41,7 @@ pub(super) fn list_limit_names(rows: &[&Row], verdict: SloVerdict) -> Vec<String
     for row in rows {
         // Unless the fleet is full, its queues need not have grown. The runs are then too short to tell, or
         // end before their faults do.
-        let needs_longer_runs = verdict == SloVerdict::Unclear && !is_at_capacity(&row.scenario);
+        let needs_longer_runs = verdict == SloVerdict::Unclear && !row.scenario.is_at_capacity();
         for limit in row.limits_with(verdict) {
             names.push(match limit {
                 Limit::SteadyQueues if needs_longer_runs => "run length".to_owned(),

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
@@ -33,6 +33,8 @@ pub struct Executor {
 /// Counters for a progress display. No result depends on them.
 #[derive(Debug, Default)]
 pub struct Progress {
+    /// The number of the stage to which the runs belong, from 1. It is 0 if the runs have no stages.
+    pub stage: AtomicU32,
     /// The total number of runs so far: the runs that were scheduled, plus the runs whose saved
     /// result was reused.
     pub runs: AtomicU64,

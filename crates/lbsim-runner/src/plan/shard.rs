@@ -16,23 +16,28 @@ impl Shard {
     /// The single shard that contains all runs.
     pub const ALL: Self = Self { index: 0, count: 1 };
 
-    /// Returns whether the run `id` of `plan` belongs to this shard. Runs are assigned to shards in
-    /// round-robin order, longest first, so each shard gets a similar amount of work.
-    pub fn contains(self, plan: &Plan, id: RunId) -> bool {
-        let position =
-            u64::from(id.spec) * u64::from(plan.replications) + u64::from(id.replication);
-        position % u64::from(self.count) == u64::from(self.index)
-    }
-
-    /// Returns the runs of `plan` that this shard [contains](Self::contains), with the longest first. It
-    /// does not visit the runs of other shards, which may be billions.
-    pub fn run_ids(self, plan: &Plan) -> impl Iterator<Item = RunId> {
+    /// Returns the runs of this shard in the first stage of `plan`, with the longest first. They are dealt out in
+    /// round-robin order, so each shard gets a similar amount of work.
+    ///
+    /// If a point can get further stages, a shard takes all runs of a scenario, because they decide those stages.
+    pub fn run_ids(self, plan: &Plan) -> Vec<RunId> {
         let replications = u64::from(plan.replications);
-        let positions = (u64::from(self.index)..plan.run_count()).step_by(self.count as usize);
-        positions.map(move |position| RunId {
-            spec: (position / replications) as u32,
-            replication: (position % replications) as u32,
-        })
+        let mut points = plan.points.iter();
+        let can_grow = points.any(|point| plan.find_growth(point).is_some());
+        let runs_per_turn = if can_grow { replications } else { 1 };
+
+        // The runs of other shards may be billions, so they are not visited.
+        let turns = plan.specs.len() as u64 * replications / runs_per_turn;
+        let mut ids = Vec::new();
+        for turn in (u64::from(self.index)..turns).step_by(self.count as usize) {
+            for position in turn * runs_per_turn..(turn + 1) * runs_per_turn {
+                ids.push(RunId {
+                    spec: (position / replications) as u32,
+                    replication: (position % replications) as u32,
+                });
+            }
+        }
+        ids
     }
 }
 
@@ -47,12 +52,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_lists_the_runs_that_it_contains() {
+    fn each_run_is_in_one_shard() {
         let plan = crate::fixtures::sweep().plan;
-        for (index, count) in [(0, 1), (2, 3), (5, 1_000), (999, 1_000)] {
-            let shard = Shard { index, count };
-            let contained = plan.run_ids().filter(|id| shard.contains(&plan, *id));
-            assert!(shard.run_ids(&plan).eq(contained), "{shard:?}");
+        for count in [1, 3, 1_000] {
+            let shards = (0..count).map(|index| Shard { index, count });
+            let mut ids: Vec<RunId> = shards.flat_map(|shard| shard.run_ids(&plan)).collect();
+            ids.sort_unstable();
+            assert!(plan.run_ids().eq(ids), "{count}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Opens a results directory for a sweep, and resumes the runs that its journals lack.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,7 @@ use super::write::{Reports, write};
 use super::{reuse, tables};
 use crate::execute::{Executor, Runs};
 use crate::plan::identity::Build;
-use crate::plan::{Plan, RunId, Shard};
+use crate::plan::{Plan, RunId};
 use crate::results::Results;
 use crate::sweep::Sweep;
 use crate::util::disk::{self, remove_abandoned};
@@ -27,15 +28,16 @@ const SILENT_ATTEMPTS: u32 = 20;
 /// value is dropped.
 pub struct ResultsDir {
     path: PathBuf,
-    shard: Shard,
     target: Target,
     retention: Retention,
     stored_plan: StoredPlan,
     moved: Option<MovedResults>,
-    /// The successful runs in the journals, if they have been read and no journal was created since.
+    /// The runs of the current stage.
+    wanted: BTreeSet<RunId>,
+    /// Those of `wanted` that have succeeded in the journals, if they have been read and no journal was created since.
     saved: Option<SavedRuns>,
-    /// The journal files that [`Self::resume`] had no use for.
-    stale_journals: Vec<PathBuf>,
+    /// The journal files that [`Self::resume`] had no use for in any stage, or `None` before the first.
+    stale_journals: Option<Vec<PathBuf>>,
     reused_runs: u64,
     _lock: Lock,
 }
@@ -106,13 +108,13 @@ impl ResultsDir {
 
         Ok(Self {
             path: directory.to_owned(),
-            shard: access.shard,
             target: access.target,
             retention,
             stored_plan,
             moved,
+            wanted: BTreeSet::new(),
             saved: None,
-            stale_journals: Vec::new(),
+            stale_journals: None,
             reused_runs: 0,
             _lock: lock,
         })
@@ -142,14 +144,20 @@ impl ResultsDir {
         Journal::create(&self.path, self.retention)
     }
 
-    /// Returns the runs of the shard that have no successful result yet, with the longest first.
+    /// Selects the runs `ids` as the current stage, to which the following methods apply.
+    pub fn start_stage(&mut self, ids: Vec<RunId>) {
+        self.wanted = ids.into_iter().collect();
+        self.saved = None;
+    }
+
+    /// Returns the runs of the stage that have no successful result yet.
     ///
     /// # Errors
     /// Fails like [`SavedRuns::read`].
     pub fn find_missing(&mut self, plan: &Plan) -> Result<Vec<RunId>, StoreError> {
         let saved = self.take_saved(plan)?;
-        let own_runs = self.shard.run_ids(plan);
-        let missing = own_runs
+        let wanted = self.wanted.iter().copied();
+        let missing = wanted
             .filter(|id| !saved.runs.finished.contains_key(id))
             .collect();
         self.saved = Some(saved);
@@ -178,8 +186,8 @@ impl ResultsDir {
         Ok(())
     }
 
-    /// Executes the runs of the shard that have no successful result yet, and saves each immediately.
-    /// Returns all runs of the shard, or `None` if the executor was stopped.
+    /// Executes the runs of the stage that have no successful result yet, and saves each immediately.
+    /// Returns all runs of the stage, or `None` if the executor was stopped.
     ///
     /// # Errors
     /// Fails if a journal cannot be read or written, and like [`Executor::run_all`].
@@ -192,9 +200,14 @@ impl ResultsDir {
 
         let missing = self.find_missing(plan)?;
         let mut saved = self.take_saved(plan)?;
-        self.stale_journals = saved.stale_journals;
-        self.reused_runs = saved.runs.finished.len() as u64;
-        executor.progress.add_reused(self.reused_runs);
+        let stale = self
+            .stale_journals
+            .get_or_insert_with(|| saved.stale_journals.clone());
+        stale.retain(|path| saved.stale_journals.contains(path));
+
+        let reused = saved.runs.finished.len() as u64;
+        self.reused_runs += reused;
+        executor.progress.add_reused(reused);
         if missing.is_empty() {
             return Ok(Some(saved.runs));
         }
@@ -208,14 +221,19 @@ impl ResultsDir {
         Ok(Some(saved.runs))
     }
 
-    /// Returns the saved runs of the shard that have succeeded. Reads the journals only if necessary.
+    /// Returns the saved runs of the stage that have succeeded. Reads the journals only if necessary.
     fn take_saved(&mut self, plan: &Plan) -> Result<SavedRuns, StoreError> {
         if let Some(saved) = self.saved.take() {
             return Ok(saved);
         }
-        let mut saved = SavedRuns::read(plan, &[&self.path], |id| self.shard.contains(plan, id))?;
+        let mut saved = SavedRuns::read(plan, &[&self.path], |id| self.wanted.contains(&id))?;
         saved.runs.finished.retain(|_, run| run.outcome.is_ok());
         Ok(saved)
+    }
+
+    /// Records the stages that `plan` has gained, so that [`Self::finish`] stores them.
+    pub fn record_later_stages(&mut self, plan: &Plan) {
+        self.stored_plan.add_later_stages(plan);
     }
 
     /// Writes the tables of `results`, the `reports` and the final manifest. Removes the files of earlier results,
@@ -226,7 +244,7 @@ impl ResultsDir {
     pub fn finish(&self, results: &Results, reports: &Reports) -> Result<(), StoreError> {
         let is_extended = self.target == Target::Saved;
         write(&self.path, &self.stored_plan, results, reports, is_extended)?;
-        remove_abandoned(self.stale_journals.iter());
+        remove_abandoned(self.stale_journals.iter().flatten());
         Ok(())
     }
 }
@@ -265,6 +283,7 @@ mod tests {
 
     use super::*;
     use crate::fixtures;
+    use crate::plan::Shard;
     use crate::store::read;
 
     const SHARD: Access<'_> = Access {
@@ -298,6 +317,7 @@ mod tests {
         let mut sweep = fixtures::sweep();
         let mut whole =
             ResultsDir::open(directory.path(), &sweep, Access::default(), || {}).expect("ours");
+        whole.start_stage(sweep.plan.run_ids().collect());
         whole
             .resume(&sweep.plan, &Executor::new(Some(1)))
             .expect("simulated");

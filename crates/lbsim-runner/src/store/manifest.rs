@@ -37,9 +37,12 @@ pub(super) struct Manifest {
     /// belong to earlier results.
     #[serde(default)]
     pub files: Vec<String>,
-    /// The number of runs of each scenario, by its ID. Another sweep finds reusable runs here.
+    /// The number of runs of each scenario in the first stage, by its ID. Another sweep finds reusable runs here.
     #[serde(default)]
     pub ids: BTreeMap<String, u32>,
+    /// The same for the later stages, which only finished results list.
+    #[serde(default)]
+    pub later_ids: BTreeMap<String, u32>,
     /// The names of the metrics of `--metric`.
     #[serde(default)]
     pub metrics: Vec<String>,
@@ -63,12 +66,14 @@ pub(super) struct Manifest {
 impl Manifest {
     /// Creates the manifest of runs that have not finished.
     pub fn new(build: Build, inputs: &Inputs, metrics: Vec<String>, plan: &StoredPlan) -> Self {
+        let [ids, later_ids] = plan.count_runs_by_id();
         Self {
             tool: TOOL.to_owned(),
             format: FORMAT,
             build,
             files: Vec::new(),
-            ids: plan.count_runs_by_id(),
+            ids,
+            later_ids,
             metrics,
             is_shard: false,
             is_extended: false,

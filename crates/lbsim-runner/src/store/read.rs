@@ -1,5 +1,6 @@
 //! Reads the results of an earlier command, which may come from any release.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use sim_core::UserError;
@@ -16,8 +17,9 @@ use super::stored_plan::{StoredPlan, find_metrics};
 use super::write::{Reports, write};
 use crate::execute::Runs;
 use crate::plan::identity::{Build, scenario_id};
-use crate::plan::{Keep, Plan};
+use crate::plan::{Keep, Plan, Shard};
 use crate::results::Results;
+use crate::settle::run_stages;
 use crate::study::load::{FileRecords, Loader};
 use crate::sweep::Inputs;
 use crate::util::error::StoreError;
@@ -76,13 +78,23 @@ pub fn read(
     let refuse = |cause: String| manifest.refuse(directory, &cause);
 
     let inputs = manifest.inputs(directory)?;
-    let stored_plan = migration::read_plan(directories, &manifests, &inputs, custom)?;
-    let plan = stored_plan
+    let mut stored_plan = migration::read_plan(directories, &manifests, &inputs, custom)?;
+    let mut plan = stored_plan
         .restore(&inputs.records, custom)
         .map_err(refuse)?;
 
     // Read all directories together, so that runs which contradict each other are noticed.
-    let runs = SavedRuns::read(&plan, directories, |_| true)?.runs;
+    let runs = if manifest.is_finished() || !manifest.build.is_current() {
+        SavedRuns::read(&plan, directories, |_| true)?.runs
+    } else {
+        // Only the final manifest lists the later stages, so the saved runs must decide them again.
+        let runs = run_stages(&mut plan, Shard::ALL, |plan, next| {
+            let wanted = BTreeSet::from_iter(next.ids);
+            SavedRuns::read(plan, directories, |id| wanted.contains(&id)).map(|saved| saved.runs)
+        })?;
+        stored_plan.add_later_stages(&plan);
+        runs
+    };
     let missing = plan.run_count() - runs.finished.len() as u64;
     if missing > 0 {
         return Err(refuse_missing_runs(directory, &manifests, missing, &plan));

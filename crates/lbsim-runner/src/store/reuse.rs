@@ -12,7 +12,7 @@ use crate::plan::{Plan, RunId};
 /// be read, because its runs can be simulated instead.
 pub(super) fn find_runs(plan: &Plan, missing: &[RunId], directories: &[PathBuf]) -> Runs {
     let mut missing: BTreeSet<RunId> = missing.iter().copied().collect();
-    let ids = plan.specs.iter().map(|spec| spec.id.as_str());
+    let ids = plan.all_specs().map(|spec| spec.id.as_str());
     let spec_by_id: BTreeMap<&str, u32> = ids.zip(0..).collect();
 
     let mut found = Runs::default();
@@ -49,7 +49,7 @@ fn lists_any(
         return false;
     };
 
-    for (id, &replication) in &manifest.ids {
+    for (id, &replication) in manifest.ids.iter().chain(&manifest.later_ids) {
         if let Some(&spec) = spec_by_id.get(plan.needs.keep.trim_id(id)) {
             let first = RunId {
                 spec,

@@ -13,7 +13,9 @@ use sim_core::metrics::{Metric, metric};
 use sim_core::model::slo_limit::SloLimit;
 
 use crate::execute::Runs;
-use crate::plan::{Job, Keep, Needs, Plan, PlannedPoint, RunSpec, count_replications};
+use crate::plan::{
+    Job, Keep, LaterStages, Needs, Plan, PlannedPoint, RunSpec, Settling, count_replications,
+};
 use crate::results::Results;
 use crate::study::audit::{Setting, SettingsAudit};
 use crate::study::load::{FileRecords, Loader};
@@ -56,6 +58,8 @@ struct StoredPoint {
     axis_values: Vec<String>,
     /// The runs of the point, in the order in which they were planned. The last stage gives the results.
     stages: Vec<Stage>,
+    #[serde(default)]
+    settling: Settling,
     baseline: Option<usize>,
     name: String,
     slo: Vec<StoredBound>,
@@ -87,6 +91,7 @@ struct StoredBound {
 }
 
 impl StoredPlan {
+    /// Stores the first stage of `sweep`.
     pub fn new(sweep: &Sweep) -> Self {
         let plan = &sweep.plan;
         let mut point_by_index = BTreeMap::new();
@@ -129,12 +134,30 @@ impl StoredPlan {
         }
     }
 
-    /// Returns the number of runs of each scenario, by its ID.
-    pub fn count_runs_by_id(&self) -> BTreeMap<String, u32> {
-        let mut counts = BTreeMap::<String, u32>::new();
-        for stage in self.all_points().flat_map(|point| &point.stages) {
-            let count = counts.entry(stage.id.clone()).or_default();
-            *count = stage.replications.max(*count);
+    /// Adds the later stages of `plan`, whose first stage this is.
+    pub fn add_later_stages(&mut self, plan: &Plan) {
+        for (index, point) in self.points.iter_mut().enumerate() {
+            point.settling = plan.later.settling(index);
+            for stage in plan.later.of_point(index) {
+                let spec = plan.numbered_spec(stage.spec);
+                point.stages.push(Stage {
+                    id: spec.id.clone(),
+                    replications: stage.replications,
+                });
+                let entry = self.scenarios.entry(spec.id.clone());
+                entry.or_insert_with(|| StoredScenario::new(spec));
+            }
+        }
+    }
+
+    /// Returns the number of runs of each scenario by its ID, in the first stage and in the later stages.
+    pub fn count_runs_by_id(&self) -> [BTreeMap<String, u32>; 2] {
+        let mut counts = [BTreeMap::new(), BTreeMap::new()];
+        for point in self.all_points() {
+            for (position, stage) in point.stages.iter().enumerate() {
+                let count = counts[position.min(1)].entry(stage.id.clone()).or_default();
+                *count = stage.replications.max(*count);
+            }
         }
         counts
     }
@@ -146,14 +169,20 @@ impl StoredPlan {
     /// Returns whether the results of `other` will have all that these results have: each point, with all its runs
     /// and time series. A point also counts as kept if it is only measured against other limits.
     pub fn is_part_of(&self, other: &Self) -> bool {
+        // `other` has only its first stage so far. It repeats the later stages unless it states what they would change.
+        let keys = ["duration", "replications"];
+        let repeats_stages = keys
+            .iter()
+            .all(|key| self.states(key) || !other.states(key));
+
         let mut counts_by_digest = BTreeMap::new();
         let mut others_by_text = BTreeMap::new();
-        for (stage, scenario) in other.shown_stages() {
+        for (stage, scenario) in other.shown_stages(true) {
             counts_by_digest.insert(Keep::Metrics.trim_id(&stage.id), stage.replications);
             others_by_text.insert(&scenario.toml, (scenario, stage.replications));
         }
 
-        for (stage, scenario) in self.shown_stages() {
+        for (stage, scenario) in self.shown_stages(repeats_stages) {
             let same_runs = counts_by_digest.get(Keep::Metrics.trim_id(&stage.id));
             // If the limits are equal too, another ID means that a log or a custom policy has changed.
             let other_limits = others_by_text
@@ -167,9 +196,21 @@ impl StoredPlan {
         self.keep == Keep::Metrics || other.keep != Keep::Metrics
     }
 
-    /// Returns the last stage of each point, with its scenario.
-    fn shown_stages(&self) -> impl Iterator<Item = (&Stage, &StoredScenario)> {
-        let stages = self.points.iter().filter_map(|point| point.stages.last());
+    /// Returns whether the user has set the top-level `key` for any point.
+    fn states(&self, key: &str) -> bool {
+        let mut explicit = self.points.iter().flat_map(|point| &point.audit.explicit);
+        explicit.any(|(other, _)| other == key)
+    }
+
+    /// Returns the last stage of each point, or the first if `is_first`, with its scenario.
+    fn shown_stages(&self, is_first: bool) -> impl Iterator<Item = (&Stage, &StoredScenario)> {
+        let stages = self.points.iter().filter_map(move |point| {
+            if is_first {
+                point.stages.first()
+            } else {
+                point.stages.last()
+            }
+        });
         stages.filter_map(|stage| Some((stage, self.scenarios.get(&stage.id)?)))
     }
 
@@ -182,12 +223,21 @@ impl StoredPlan {
             .collect::<Result<_, _>>()?;
 
         let mut points = Vec::new();
+        let mut later_stages = Vec::new();
         for (index, point) in self.all_points().enumerate() {
             let invalid = || format!("point {index} of the manifest is invalid");
-            let stage = point.stages.last().ok_or_else(invalid)?;
-            let found = specs.binary_search_by(|spec| spec.id.cmp(&stage.id));
-            let spec = &mut specs[found.map_err(|_| invalid())?];
-            let is_valid = stage.replications > 0
+            let find = |stage: &Stage| {
+                let found = specs.binary_search_by(|spec| spec.id.cmp(&stage.id));
+                found.map_err(|_| invalid())
+            };
+            let (stage, later) = point.stages.split_first().ok_or_else(invalid)?;
+            for stage in later {
+                later_stages.push((index, specs[find(stage)?].clone(), stage.replications));
+            }
+
+            let position = find(stage)?;
+            let spec = &mut specs[position];
+            let is_valid = point.stages.iter().all(|stage| stage.replications > 0)
                 && point.axis_values.len() == self.axes.len()
                 && point
                     .baseline
@@ -226,17 +276,24 @@ impl StoredPlan {
         }
 
         specs.retain(|spec| !spec.points.is_empty());
-        Ok(Plan {
+        let mut plan = Plan {
             replications: count_replications(&points),
             points,
             log_check_count: self.log_checks.len(),
             specs,
+            later: LaterStages::default(),
             needs: Needs {
                 keep: self.keep,
                 ..self.kind.needs()
             },
             loader: Loader::default(),
-        })
+        };
+        for (point, spec, replications) in later_stages {
+            plan.push_stage(point, spec, replications);
+        }
+        let settling = self.points.iter().map(|point| point.settling);
+        plan.later.settling_by_point = settling.enumerate().collect();
+        Ok(plan)
     }
 
     /// Combines the `runs` of `plan`, which comes from [`Self::restore`]. The caller adds what the rest of the
@@ -300,6 +357,7 @@ impl StoredPoint {
                 .map(|(_, value)| value.clone())
                 .collect(),
             stages: vec![stage],
+            settling: Settling::Fixed,
             baseline: point.baseline,
             name: study.name.clone(),
             slo: study.slo.bounds().iter().map(StoredBound::new).collect(),

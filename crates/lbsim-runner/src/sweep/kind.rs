@@ -35,18 +35,21 @@ impl SweepKind {
             Self::Scenario => Needs {
                 keep: Keep::Details,
                 measures_downtime: true,
+                settles: true,
                 on_failure: OnFailure::Stop,
             },
             // One failed run must not cost a grid the results of its other points.
             Self::Grid => Needs {
                 keep: Keep::Metrics,
                 measures_downtime: true,
+                settles: true,
                 on_failure: OnFailure::Continue,
             },
-            // The ranking uses neither the downtime nor a verdict.
+            // The ranking uses neither the downtime nor a verdict, and its fleets are a fixed benchmark.
             Self::League(_) => Needs {
                 keep: Keep::Metrics,
                 measures_downtime: false,
+                settles: false,
                 on_failure: OnFailure::Continue,
             },
         }

@@ -14,6 +14,7 @@ use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::format::join_with_and;
+use lbsim_runner::plan::Shard;
 use lbsim_runner::store::{self, Access, ResultsDir};
 use lbsim_runner::sweep::Verb;
 use lbsim_runner::util::disk;
@@ -89,7 +90,11 @@ impl RunArgs {
             files.push(command.describe_files(out.path()));
         }
         if let Some(log) = &self.log {
-            request_log::write(log, &command.results.points[0].scenario, &command.input)?;
+            request_log::write(
+                log,
+                &command.results.points[0].first_scenario,
+                &command.input,
+            )?;
             files.push(format!("{} (access log)", log.display()));
         }
         Ok(files)
@@ -103,7 +108,7 @@ impl RunArgs {
 /// The input is invalid, a run fails or is interrupted, or the output cannot be written.
 pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
     let shared = &args.shared;
-    let planned = args.load(custom)?;
+    let mut planned = args.load(custom)?;
 
     if let Some(log) = &args.log {
         disk::check_replaceable(log, lbsim_trace::RequestLog::HEADER)?;
@@ -118,7 +123,9 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         None => None,
     };
 
-    let runs = shared.simulate(&planned.sweep, out.as_mut())?;
+    shared.warn_before_runs(&planned.sweep);
+    let plan = &mut planned.sweep.plan;
+    let runs = shared.execute(plan, Shard::ALL, out.as_mut(), |_, _, _| Ok(()))?;
     let command = CommandResults::new(shared, planned, &runs)?;
 
     let failed_checks: Vec<_> = command

@@ -2,13 +2,15 @@
 
 use std::io::{self, BufRead, BufReader, Seek, Write};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::Ordering::Relaxed;
 
 use lbsim_report::exit_codes::EXIT_TEMPORARY;
 use lbsim_report::format::number::pluralize;
 use lbsim_runner::execute::Progress;
+use lbsim_runner::plan::Plan;
 use lbsim_runner::remote::{self, Batch, Receiver};
 use lbsim_runner::store::ResultsDir;
-use lbsim_runner::sweep::Sweep;
+use lbsim_runner::sweep::Inputs;
 use sim_core::UserError;
 
 use crate::error::CliError;
@@ -19,60 +21,74 @@ use crate::terminal::progress::run_with_progress;
 /// batches cost about 4 s in all. With more, a sweep that leaves some of them idle takes about 10 s.
 pub const ASSUMED_WORKERS: usize = 16;
 
-/// Lets the shell command `command` execute the runs that the results directory `out` lacks.
-/// `workers` is the number of batches that the command can execute concurrently.
-///
-/// # Errors
-/// The command ends without returning every run, or the journal cannot be read or written.
-pub fn execute(
-    command: &str,
-    workers: usize,
-    sweep: &Sweep,
-    out: &mut ResultsDir,
-    is_quiet: bool,
-) -> Result<(), CliError> {
-    let plan = &sweep.plan;
-    let missing = out.find_missing(plan)?;
-    if missing.is_empty() {
-        return Ok(());
-    }
+/// The workers behind `--via`.
+pub struct Workers<'a> {
+    /// The shell command, which is started once per stage.
+    pub command: &'a str,
+    /// The number of batches that the command can execute concurrently.
+    pub count: usize,
+}
 
-    let journal = out.create_journal().map_err(store_error)?;
-    let mut child = start(command, &remote::split(sweep, &missing, workers))?;
-    let output = BufReader::new(child.stdout.take().expect("a pipe"));
+impl Workers<'_> {
+    /// Lets the workers execute the runs that the results directory `out` lacks in its current `stage`. `plan` comes from
+    /// `inputs`.
+    ///
+    /// # Errors
+    /// The command ends without returning every run, or the journal cannot be read or written.
+    pub fn execute(
+        &self,
+        inputs: &Inputs,
+        plan: &Plan,
+        stage: u32,
+        out: &mut ResultsDir,
+        is_quiet: bool,
+    ) -> Result<(), CliError> {
+        let missing = out.find_missing(plan)?;
+        if missing.is_empty() {
+            return Ok(());
+        }
 
-    let progress = Progress::default();
-    let mut receiver = Receiver::new(plan, &missing, &journal, &progress);
-    if is_quiet {
-        save_runs(output, &mut receiver)?;
-    } else {
-        run_with_progress(&progress, || save_runs(output, &mut receiver))?;
-    }
-    journal.flush().map_err(store_error)?;
+        let journal = out.create_journal().map_err(store_error)?;
+        let mut child = start(
+            self.command,
+            &remote::split(inputs, plan, &missing, self.count),
+        )?;
+        let output = BufReader::new(child.stdout.take().expect("a pipe"));
 
-    let status = child.wait()?;
-    if receiver.missing.is_empty() {
-        return Ok(());
-    }
+        let progress = Progress::default();
+        progress.stage.store(stage, Relaxed);
+        let mut receiver = Receiver::new(plan, &missing, &journal, &progress);
+        if is_quiet {
+            save_runs(output, &mut receiver)?;
+        } else {
+            run_with_progress(&progress, || save_runs(output, &mut receiver))?;
+        }
+        journal.flush().map_err(store_error)?;
 
-    let lost = pluralize(receiver.missing.len() as u64, "run");
-    let mut error = UserError::new(format!("the workers did not return {lost}"));
-    if receiver.malformed > 0 {
-        let malformed = pluralize(receiver.malformed, "malformed run");
-        error = error.with_note(format!("lbsim refused {malformed}"));
+        let status = child.wait()?;
+        if receiver.missing.is_empty() {
+            return Ok(());
+        }
+
+        let lost = pluralize(receiver.missing.len() as u64, "run");
+        let mut error = UserError::new(format!("the workers did not return {lost}"));
+        if receiver.malformed > 0 {
+            let malformed = pluralize(receiver.malformed, "malformed run");
+            error = error.with_note(format!("lbsim refused {malformed}"));
+        }
+        if !status.success() {
+            error = error.with_note(format!("the command of --via ended with {status}"));
+        }
+        let has_saved_runs = plan.run_count() > receiver.missing.len() as u64;
+        if has_saved_runs {
+            let help = format!(
+                "finished runs are saved in `{}`; run the same command again to resume",
+                out.path().display()
+            );
+            error = error.with_help(help);
+        }
+        Err(CliError::new(EXIT_TEMPORARY, error))
     }
-    if !status.success() {
-        error = error.with_note(format!("the command of --via ended with {status}"));
-    }
-    let has_saved_runs = plan.run_count() > receiver.missing.len() as u64;
-    if has_saved_runs {
-        let help = format!(
-            "finished runs are saved in `{}`; run the same command again to resume",
-            out.path().display()
-        );
-        error = error.with_help(help);
-    }
-    Err(CliError::new(EXIT_TEMPORARY, error))
 }
 
 /// Starts `command` in a shell. Its standard input has one line of JSON per batch.

@@ -5,16 +5,15 @@ use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::Interval;
 
 use super::legend::{
-    FEW_REQUESTS_LEGEND, GROWING_LEGEND, INTERVAL_ENDS_LEGEND, INTERVAL_LEGEND, Legend,
-    NONE_SO_FAR_LEGEND,
+    GROWING_LEGEND, INTERVAL_ENDS_LEGEND, INTERVAL_LEGEND, Legend, NONE_SO_FAR_LEGEND,
+    UNSETTLED_LEGEND,
 };
-use crate::analysis::report::{Cell, Report, Row};
-use crate::analysis::verdict::{SuggestedTimes, suggest_longer_times};
+use crate::analysis::report::{Cell, Report};
 use crate::describe::Medium;
 use crate::describe::page_column::with_bar;
 use crate::describe::slo::NOT_RECOVERED;
 use crate::format::metrics::{self, TrafficUnit};
-use crate::format::number::{self, format_times};
+use crate::format::number;
 use crate::format::table::{Column, Estimate};
 
 /// What the cells of a column show besides the value of `metric`.
@@ -52,31 +51,14 @@ pub(super) struct CellFormatter<'a> {
     report: &'a Report,
     medium: Medium,
     legend: Legend,
-    /// The meaning of `~` if the runs are too short.
-    short_runs_legend: String,
-    /// The meaning of `~` if a fault starts in the initial herd.
-    herd_legend: String,
 }
 
 impl<'a> CellFormatter<'a> {
     pub(super) fn new(report: &'a Report, medium: Medium) -> Self {
-        let short_runs = if report.has_short_runs_with_full_server() {
-            "~ depends on the length of the run"
-        } else {
-            "~ runs too short"
-        };
-        let herd = "~ the fault starts in the initial herd";
-        let explain = |meaning: &str, suggest: Suggest| match combine_suggestions(report, suggest) {
-            Some(times) => format!("{meaning}; try {}", format_times(times)),
-            None => meaning.to_owned(),
-        };
-
         Self {
             report,
             medium,
             legend: Legend::default(),
-            short_runs_legend: explain(short_runs, suggest_longer_times),
-            herd_legend: explain(herd, |row| row.times_after_herd),
         }
     }
 
@@ -115,7 +97,7 @@ impl<'a> CellFormatter<'a> {
         Column::estimates(header, cells)
     }
 
-    /// Formats the value of one metric at one point, with marks such as `~` for runs that are too short.
+    /// Formats the value of one metric at one point, with marks such as `~` if it has not settled.
     /// Adds the meaning of each mark to the legend.
     fn cell(&mut self, point: usize, style: CellStyle<'_>) -> Estimate {
         let row = &self.report.rows[point];
@@ -168,16 +150,14 @@ impl<'a> CellFormatter<'a> {
         let row = &self.report.rows[point];
         let is_settled = style.settled_points.contains(&point);
         let cell = row.cell(style.metric);
+        let is_unsettled = row.is_marked(style.metric, style.marks_short_runs) && !is_settled
+            || cell.is_some_and(|cell| cell.is_marked_for_few_requests());
 
         let (mark, meaning) = if style.marks_unclear && row.slo.verdict == Some(SloVerdict::Unclear)
         {
             ("?", "? unclear verdict")
-        } else if style.marks_short_runs && row.is_too_short() && !is_settled {
-            ("~", &*self.short_runs_legend)
-        } else if row.is_distorted_by_herd(style.metric) && !is_settled {
-            ("~", &*self.herd_legend)
-        } else if cell.is_some_and(|cell| cell.is_marked_for_few_requests()) {
-            ("~", FEW_REQUESTS_LEGEND)
+        } else if is_unsettled {
+            ("~", UNSETTLED_LEGEND)
         } else {
             return String::new();
         };
@@ -231,25 +211,6 @@ impl<'a> CellFormatter<'a> {
             ..with_bar(point, metric, row.cell(metric), limit)
         }
     }
-}
-
-/// A function that suggests better times for the runs of a row, if it needs any.
-type Suggest = fn(&Row) -> Option<SuggestedTimes>;
-
-/// Returns times that are long enough for all rows for which `suggest` has any. Rows that miss their SLO count
-/// only if no other row needs longer times, because a search would otherwise ask for the times of its most overloaded point.
-fn combine_suggestions(report: &Report, suggest: Suggest) -> Option<SuggestedTimes> {
-    let longer = |a: SuggestedTimes, b: SuggestedTimes| SuggestedTimes {
-        duration_ns: a.duration_ns.max(b.duration_ns),
-        warmup_ns: a.warmup_ns.max(b.warmup_ns),
-    };
-    let rows = report.rows.iter();
-    let undecided = rows
-        .clone()
-        .filter(|row| row.slo.verdict != Some(SloVerdict::Missed));
-
-    let for_undecided = undecided.filter_map(suggest).reduce(longer);
-    for_undecided.or_else(|| rows.filter_map(suggest).reduce(longer))
 }
 
 /// Returns the index in `metrics` of the metric that gets the mark `~`, because runs that are too short

@@ -13,14 +13,14 @@ pub const LOWER_BOUND_LEGEND: &str = "The lower bound is the latency of an ideal
 pub const GROWING_LEGEND: &str = "> may grow in a longer run";
 /// The legend text for a value of 0 that can be higher in a longer run.
 pub(super) const NONE_SO_FAR_LEGEND: &str = "≥ 0 none so far";
-/// The legend text for a percentile that rests on too few requests.
-pub const FEW_REQUESTS_LEGEND: &str = "~ too few requests for this percentile";
+/// The legend text for the mark `~`.
+pub const UNSETTLED_LEGEND: &str = "~ not settled";
 /// The legend text for a value that is followed by its confidence interval.
 pub(super) const INTERVAL_LEGEND: &str = "± 95% confidence interval";
 /// The legend text for a percentile of a replayed log, which is followed by the ends of its confidence interval.
 pub(super) const INTERVAL_ENDS_LEGEND: &str = "percentile: estimate (95% confidence interval)";
 
-/// The meanings of the marks that some tables use, such as `~ runs too short`.
+/// The meanings of the marks that some tables use, such as `~ not settled`.
 #[derive(Default)]
 pub(super) struct Legend(Vec<String>);
 

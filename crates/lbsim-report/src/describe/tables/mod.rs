@@ -15,7 +15,7 @@ mod status;
 
 pub use self::cells::find_short_run_metric;
 pub use self::details::{all_metrics, policies, request_classes};
-pub use self::legend::{FEW_REQUESTS_LEGEND, GROWING_LEGEND, LOWER_BOUND, LOWER_BOUND_LEGEND};
+pub use self::legend::{GROWING_LEGEND, LOWER_BOUND, LOWER_BOUND_LEGEND, UNSETTLED_LEGEND};
 use self::matrix::Matrices;
 use super::{Captioned, Medium};
 use crate::analysis::report::Report;

@@ -2,11 +2,14 @@
 
 use lbsim_runner::results::slo::SloVerdict;
 use sim_core::metrics::MetricId;
-use sim_core::util::time::SECOND;
 
 use super::legend::INTERVAL_LEGEND;
+use lbsim_runner::plan::Settling;
+use sim_core::metrics::incident::downtime::Downtime;
+
 use super::*;
 use crate::analysis::comparison::fixtures::results_from_csv;
+use crate::analysis::report::Row;
 use crate::analysis::test_points::{self, point, with_latencies};
 use crate::analyze;
 use crate::format::metrics::WITH_WARMUP;
@@ -82,30 +85,19 @@ fn a_count_of_the_whole_run_says_that_it_includes_the_warmup() {
     }
 }
 
-/// The herd of 100 load balancers lasts 15 s, and the run 100 s.
 #[test]
-fn the_legend_of_a_mark_suggests_the_times() {
-    let herd = "policy = 'lowest_latency'\nbalancers.count = 100\nfaults = [{ crash = {} }]";
-    for (changes, suggested_s, expected) in [
-        (
-            "",
-            [500, 2_000],
-            "~ runs too short; try --duration 2000s --warmup 200s",
-        ),
-        (
-            herd,
-            [0, 0],
-            "~ the fault starts in the initial herd; try --duration 115s --warmup 15s",
-        ),
+fn a_point_that_is_out_of_budget_marks_what_its_stages_wait_for() {
+    let [p99, errors] = [MetricId::LatencyMsP99, MetricId::Errors].map(MetricId::metric);
+    for (settling, has_incident, expected) in [
+        (Settling::Settled, false, [false, false]),
+        (Settling::OutOfBudget, false, [true, false]),
+        (Settling::OutOfBudget, true, [false, true]),
     ] {
-        let point = point(changes, &[(MetricId::LatencyMsP99, 9.0)]);
-        let mut report = Report::new(&test_points::results(vec![point; 2]));
-        for (row, seconds) in report.rows.iter_mut().zip(suggested_s) {
-            row.suggested_duration_ns = (seconds > 0).then_some(seconds * SECOND);
-        }
-
-        let footnotes = results(&report, false, 100).remove(0).footnotes;
-        assert_eq!(footnotes, [expected]);
+        let mut row = Row::new(&point("", &[]), []);
+        row.settling = settling;
+        row.downtime = Downtime::new(vec![0], 1).filter(|_| has_incident);
+        let marks = [row.is_marked(p99, true), row.is_marked(errors, false)];
+        assert_eq!(marks, expected, "{settling:?} {has_incident}");
     }
 }
 
@@ -117,16 +109,16 @@ fn a_percentile_of_too_few_requests_is_marked_but_keeps_its_verdict() {
         (1_000, "slo.p99 = '<= 1s'", false, false),
     ] {
         let point = with_latencies(point(slo, &[(MetricId::ErrorRate, 0.0)]), requests);
-        assert_eq!(point.has_unreliable_p99(), is_marked);
+        assert_eq!(point.is_unsettled(), is_marked);
         let report = analyze(&test_points::results(vec![point]));
-        assert_eq!(report.rows[0].has_unreliable_p99, is_marked);
+        assert_eq!(report.rows[0].is_unsettled, is_marked);
         assert_eq!(report.rows[0].slo.verdict, Some(SloVerdict::Met));
 
         let Captioned {
             table, footnotes, ..
         } = results(&report, false, 100).remove(0);
         assert_eq!(table.to_string().contains('~'), is_marked, "{table}");
-        assert_eq!(footnotes.concat().contains("~ too few requests"), is_marked);
+        assert_eq!(footnotes.concat().contains("~ not settled"), is_marked);
 
         let mut messages = report.notes.iter().map(|note| &note.message);
         assert_eq!(

@@ -84,7 +84,7 @@ fn describe_bar(values: &MetricValues<'_>, row: &Row, sample: &Sample) -> String
     {
         text = format!("{text} ({errors})");
     }
-    if let Some(mark) = sample.marks.iter().find(|mark| mark.is_unreliable()) {
+    if let Some(mark) = sample.marks.iter().find(|mark| **mark == Mark::Unsettled) {
         text = format!("{text} ({})", mark.meaning());
     }
     text

@@ -10,7 +10,7 @@ use crate::analysis::report::{Report, Row};
 use crate::describe::labels;
 use crate::describe::tables::LOWER_BOUND;
 use crate::figure::labeled::LabeledChart;
-use crate::figure::lines::{Line, LineChart, LineKind, Sample};
+use crate::figure::lines::{Line, LineChart, LineKind, Mark, Sample};
 use crate::figure::overlay::Overlay;
 use crate::figure::palette::Stroke;
 use crate::figure::scale::Scale;
@@ -166,7 +166,7 @@ fn describe_last_value(values: &MetricValues<'_>, point: usize, axis: &Dimension
     let mut text = describe_value(values, row);
 
     let marks = values.sample(point, 0.0).marks;
-    if marks.iter().any(|mark| mark.is_unreliable()) {
+    if marks.contains(&Mark::Unsettled) {
         text += " ~";
     }
     if let Some(errors) = values.describe_errors(row) {

@@ -29,8 +29,6 @@ pub(super) struct MetricValues<'a> {
     /// Whether a value gets a mark if its runs are too short. That holds for the metric that the tables mark, and
     /// for any latency.
     marks_short_runs: bool,
-    /// See [`Report::has_short_runs_with_full_server`].
-    has_full_server: bool,
 }
 
 impl<'a> MetricValues<'a> {
@@ -62,7 +60,6 @@ impl<'a> MetricValues<'a> {
             limit,
             dropped: DroppedDimensions::find(report, metric),
             marks_short_runs: is_marked_in_tables || metric.id.is_latency(),
-            has_full_server: report.has_short_runs_with_full_server(),
         }
     }
 
@@ -87,13 +84,10 @@ impl<'a> MetricValues<'a> {
             sample.marks.push(Mark::Errors);
         }
         let is_settled = self.dropped.settled_points().contains(&point);
-        if self.marks_short_runs && row.is_too_short() && !is_settled {
-            let has_full_server = self.has_full_server;
-            sample.marks.push(Mark::TooShort { has_full_server });
-        } else if row.is_distorted_by_herd(self.metric) && !is_settled {
-            sample.marks.push(Mark::FaultInHerd);
-        } else if cell.is_marked_for_few_requests() {
-            sample.marks.push(Mark::FewRequests);
+        if row.is_marked(self.metric, self.marks_short_runs) && !is_settled
+            || cell.is_marked_for_few_requests()
+        {
+            sample.marks.push(Mark::Unsettled);
         }
         sample
     }

@@ -336,7 +336,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         let verdict = point
             .verdict()
             .map_or_else(String::new, |verdict| verdict.to_string());
-        let too_short = point.has_unreliable_p99();
+        let too_short = point.is_unsettled();
         let mut censor = Censor::new(point);
 
         for run in &point.runs {
@@ -413,7 +413,7 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             other.to_string(),
             point.policy.clone(),
             point.paired_runs(baseline).len().to_string(),
-            (point.has_unreliable_p99() || baseline.has_unreliable_p99()).to_string(),
+            (point.is_unsettled() || baseline.is_unsettled()).to_string(),
         ];
 
         for &metric in &metrics {
