@@ -54,8 +54,11 @@ impl Baselines {
             if !by_fault_free_key.is_empty()
                 && scenario.faults.is_empty()
                 && let Some(key) = digest_fault_free(scenario)
-                && let Some(share) = by_fault_free_key.remove(&(key, id.replication))
+                && let Some(mut share) = by_fault_free_key.remove(&(key, id.replication))
             {
+                if let Some(faulty) = &mut share.measures_for {
+                    Arc::make_mut(faulty).cooldown_ns = scenario.cooldown_ns;
+                }
                 job.is_baseline_of_others = true;
                 by_run.insert(id, share);
             }
@@ -90,7 +93,7 @@ mod tests {
     fn count_shared_baselines(faults: &str, server_keys: &str, threads: usize) -> usize {
         let inputs = Inputs {
             scenario: format!(
-                "duration = '9s'\nwarmup = '1s'\ncooldown = '5s'\nreplications = 2\npolicy = 'random'\n\
+                "duration = '9s'\nwarmup = '1s'\nreplications = 2\npolicy = 'random'\n\
                  workload.arrivals.poisson.rate = '80%'\n\
                  [[servers]]\ncount = 4\nconcurrency = 1\nservice_time = '50ms'\n{server_keys}"
             ),
@@ -125,6 +128,20 @@ mod tests {
     fn faults_at_the_same_time_share_one_baseline_per_replication() {
         for threads in [1, 8] {
             assert_eq!(count_shared_baselines(FAULTS, "", threads), 2 * 3);
+        }
+    }
+
+    /// In this overload, the baseline needs more than 2 s for its last requests, but less than 60 s.
+    #[test]
+    fn a_baseline_suits_another_cooldown_only_if_neither_cuts_it_off() {
+        for (cooldowns, expected) in [("'60s', '90s'", 2), ("'2s', '60s'", 0), ("'1s', '2s'", 0)] {
+            let faults = format!("[{{ at = '3s', crash = {{}} }}]]\naxes.cooldown = [{cooldowns}");
+            let shared = count_shared_baselines(
+                &faults,
+                "[[servers]]\ncount = 1\nconcurrency = 1\nservice_time = '300ms'",
+                1,
+            );
+            assert_eq!(shared, expected, "{cooldowns}");
         }
     }
 

@@ -14,7 +14,7 @@ mod simulation;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use sim_core::UserError;
 use sim_core::config::{Arrivals, Scenario};
@@ -130,6 +130,7 @@ impl Executor {
             .map_err(ExecuteError::Refused)?;
 
         let mut requests = 0;
+        let mut waited = Duration::ZERO;
         let mut timeline = None;
         let mut details = None;
         let outcome = match simulated {
@@ -137,6 +138,7 @@ impl Executor {
             Ok(Some((metrics, run))) => {
                 let result = run.result;
                 requests = run.requests;
+                waited = run.waited;
                 timeline = extract_timeline(scenario, &result);
                 if plan.needs.keep != Keep::Metrics {
                     details = Some(Arc::new(result));
@@ -157,7 +159,7 @@ impl Executor {
             cost: Cost {
                 threads,
                 requests,
-                wall_s: started.elapsed().as_secs_f64(),
+                wall_s: started.elapsed().saturating_sub(waited).as_secs_f64(),
             },
         }))
     }

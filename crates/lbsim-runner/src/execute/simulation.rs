@@ -1,6 +1,7 @@
 //! Simulates one run: first its baseline if it has one, and then the scenario itself.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, RunError, Simulation};
@@ -35,6 +36,8 @@ pub(super) struct Simulated {
     pub result: RunResult,
     /// The requests of the run, and of any baseline that the run has simulated itself.
     pub requests: u64,
+    /// The time for which the run has waited for the baseline of another run.
+    pub waited: Duration,
 }
 
 /// Why a simulation has no result.
@@ -91,7 +94,9 @@ impl Executor {
         let simulated_scenario = share.measures_for.as_deref().unwrap_or(scenario);
         let mut requests = 0;
         let mut has_own_baseline = false;
+        let mut busy = Duration::ZERO;
         let mut simulate = |role| -> Result<RunResult, Interruption> {
+            let started = Instant::now();
             let is_own_baseline = job.has_baseline && matches!(role, BaselineRole::Measure);
             has_own_baseline |= is_own_baseline;
 
@@ -109,9 +114,11 @@ impl Executor {
             let simulation = Simulation::new(simulated_scenario, number, options)?;
             let result = self.finish_simulation(simulation, &single_run, scenario, sink)?;
             requests += result.total.arrived;
+            busy += started.elapsed();
             Ok(result)
         };
 
+        let started = Instant::now();
         let outcome = if job.has_baseline {
             share.baseline.run(scenario, simulate)
         } else if share.measures_for.is_some() {
@@ -124,7 +131,11 @@ impl Executor {
         }
 
         match outcome {
-            Ok(result) => Ok(Some(Simulated { result, requests })),
+            Ok(result) => Ok(Some(Simulated {
+                result,
+                requests,
+                waited: started.elapsed().saturating_sub(busy),
+            })),
             Err(Interruption::Stopped) => Ok(None),
             Err(Interruption::Failed(error)) => Err(error),
         }

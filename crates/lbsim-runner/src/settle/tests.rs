@@ -35,8 +35,12 @@ fn invent_stages(plan: &mut Plan, shard: Shard, unsettled_stages: u32) -> Runs {
         for id in next.ids {
             // Each stage with more runs adds an outlier that is larger than all before it.
             let is_outlier = next.stage <= unsettled_stages && id.replication % 5 == 0;
-            let value = libm::pow(1e3, f64::from(id.replication + 1) * f64::from(is_outlier));
-            let values = [MetricId::LatencyMsP99, MetricId::Errors].map(|id| (id, value.sqrt()));
+            let value = if is_outlier {
+                1_000_u128 << id.replication
+            } else {
+                1
+            };
+            let values = [MetricId::LatencyMsP99, MetricId::Errors].map(|id| (id, value as f64));
             let run = Run {
                 replication: id.replication,
                 outcome: Ok(RunMetrics::from_values(values)),

@@ -33,24 +33,43 @@ pub fn run_with_baseline<E>(
 /// The baseline of all runs that have the same replication and the same [`Self::key`]. The first run simulates the
 /// baseline, and the others wait for it. They simulate their own if the first run has none that suits them.
 #[derive(Debug, Default)]
-pub struct SharedBaseline(OnceLock<Option<Baseline>>);
+pub struct SharedBaseline(OnceLock<Option<MeasuredBaseline>>);
+
+/// A baseline, with what decides whether it suits a scenario with another cooldown.
+#[derive(Debug)]
+struct MeasuredBaseline {
+    baseline: Baseline,
+    cooldown_ns: Nanos,
+    end_ns: Nanos,
+}
+
+impl MeasuredBaseline {
+    /// Returns whether `scenario` would measure the same baseline. The default cooldown depends on the fault, but it
+    /// matters only if it cuts requests off.
+    fn suits(&self, scenario: &Scenario) -> bool {
+        let limit_ns = scenario.duration_ns + scenario.cooldown_ns.min(self.cooldown_ns);
+        scenario.cooldown_ns == self.cooldown_ns || self.end_ns < limit_ns
+    }
+}
 
 impl SharedBaseline {
     /// Returns a value that is equal for two scenarios if they can share their baselines, as a crash and a hang at
     /// the same time can.
     pub fn key(scenario: &Scenario) -> impl Serialize {
         let bins = ArrivalBins::with_baseline(scenario, BaselineRole::Measure);
-        (
-            scenario.without_incident(),
-            bins.map(ArrivalBins::without_first_stalls),
-        )
+        let baseline = Scenario {
+            cooldown_ns: 0,
+            ..scenario.without_incident()
+        };
+        (baseline, bins.map(ArrivalBins::without_first_stalls))
     }
 
-    /// Returns the scenario whose result [`Self::run_fault_free`] gives, or `None` if the baseline of `scenario`
-    /// keeps a fault.
+    /// Returns the scenario whose result [`Self::run_fault_free`] gives, but without its cooldown. Returns `None` if the
+    /// baseline of `scenario` keeps a fault.
     pub fn fault_free_scenario(scenario: &Scenario) -> Option<Scenario> {
         let mut baseline = scenario.without_incident();
         baseline.has_default_p99_limit = false;
+        baseline.cooldown_ns = 0;
         baseline.faults.is_empty().then_some(baseline)
     }
 
@@ -71,7 +90,7 @@ impl SharedBaseline {
         let own = self.measure_if_first(scenario, &mut simulate)?;
         let baseline = match (own.map(|(baseline, _)| baseline), self.0.get()) {
             (Some(own), _) => own,
-            (None, Some(Some(shared))) => shared.clone(),
+            (None, Some(Some(shared))) if shared.suits(scenario) => shared.baseline.clone(),
             (None, _) => split_result(scenario, simulate(BaselineRole::Measure)?).0,
         };
         simulate(BaselineRole::CompareWith(baseline.into()))
@@ -105,7 +124,11 @@ impl SharedBaseline {
             let outcome = own.insert(outcome.map(|result| split_result(scenario, result)));
             let (baseline, result) = outcome.as_ref().ok()?;
             // The bin of a lost request depends on the stalls, which the key leaves out.
-            (result.total.count(RequestOutcome::Lost) == 0).then(|| baseline.clone())
+            (result.total.count(RequestOutcome::Lost) == 0).then(|| MeasuredBaseline {
+                baseline: baseline.clone(),
+                cooldown_ns: scenario.cooldown_ns,
+                end_ns: result.end_ns,
+            })
         });
         own.transpose()
     }
@@ -170,8 +193,6 @@ pub struct Baseline {
 pub struct BaselineTotals {
     /// The requests of the measurement window.
     pub measured: Requests,
-    /// The number of all simulated requests, including those of the warm-up and the cooldown.
-    pub simulated_requests: u64,
     /// See [`RunResult::unfinished_ns`](crate::metrics::run_result::RunResult::unfinished_ns).
     pub unfinished_ns: Option<Nanos>,
     /// Whether the queues kept growing. The latencies of such a baseline excuse almost any delay.

@@ -1,7 +1,7 @@
 //! Formats histograms as an interval log of `HdrHistogram`.
 //!
-//! The library's code is generic, so it is only as optimized as the crate that calls it. In the runner, writing
-//! this log would take longer than writing all other files of a sweep.
+//! The library's code is generic, so it is only as optimized as the crate that calls it, and this crate is the most
+//! optimized.
 
 use std::io::{self, Write};
 use std::ops::Range;
