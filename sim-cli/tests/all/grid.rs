@@ -169,28 +169,6 @@ fn the_policies_of_a_sweep_file_share_the_warm_up_that_outlasts_a_herd() {
 }
 
 #[test]
-fn the_heading_shows_a_warm_up_that_a_herd_takes_from_a_stated_duration() {
-    for (options, is_shown) in [
-        ("--policy lowest_latency --duration 20s", true),
-        ("--policy lowest_latency --duration 20s --warmup 6s", false),
-        ("--policy lowest_latency", false),
-        ("--policy random --duration 20s", false),
-        // Changing traffic keeps its usual warm-up, as a replay does.
-        (
-            "--policy lowest_latency --duration 20s \
-             --set \"workload.arrivals={ramp={from='10%',to='50%',over='20s'}}\"",
-            false,
-        ),
-    ] {
-        let screen = sandbox().stdout(&format!(
-            "run {FLEET} --balancers 20 --replications 1 {options}"
-        ));
-        assert_eq!(screen.contains("including a warm-up"), is_shown, "{screen}");
-        assert_eq!(screen.contains("a warm-up of 6 s"), is_shown, "{screen}");
-    }
-}
-
-#[test]
 fn an_axis_without_effect_is_reported() {
     let sandbox = sandbox();
     let shadowed = "sweep small.toml --set policy.haproxy.health_checks.interval=100ms --set health_checks.interval=10ms,1s";

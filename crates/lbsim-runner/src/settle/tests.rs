@@ -1,3 +1,5 @@
+//! Tests the loop with invented runs, and the common length with real ones.
+
 use std::convert::Infallible;
 
 use sim_core::metrics::MetricId;

@@ -231,10 +231,9 @@ fn check_verdict(row: &Row, point: &Value, outputs: &Outputs) -> OracleResult<()
     };
     require!(outputs.is_shown(verdict), "`{verdict}` is not shown");
     require!(
-        point["suggested_duration_s"].is_null()
+        point["too_short"] == false
             || outputs.is_shown("? unclear verdict")
-            || outputs.is_shown("~ runs too short")
-            || outputs.is_shown("~ depends on the length of the run"),
+            || outputs.is_shown("~ not settled"),
         "short runs have no mark"
     );
     require!(

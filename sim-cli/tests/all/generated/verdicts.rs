@@ -162,7 +162,7 @@ fn sweep_incidents(case: &mut Case, options: &str) -> OracleResult<Vec<Incident>
         verdict: point["slo"].as_str().expect("a verdict").to_owned(),
         downtime_s: Means::new(point).get("downtime_s"),
         is_lower_bound: point["metrics"]["downtime_s"]["censored"] == true,
-        is_too_short: !point["suggested_duration_s"].is_null(),
+        is_too_short: point["too_short"] == true,
     };
     Ok(items(&result["points"]).iter().map(incident).collect())
 }

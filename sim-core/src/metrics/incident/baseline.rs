@@ -193,6 +193,8 @@ pub struct Baseline {
 pub struct BaselineTotals {
     /// The requests of the measurement window.
     pub measured: Requests,
+    /// The number of all simulated requests, including those of the warm-up and the cooldown.
+    pub simulated_requests: u64,
     /// See [`RunResult::unfinished_ns`](crate::metrics::run_result::RunResult::unfinished_ns).
     pub unfinished_ns: Option<Nanos>,
     /// Whether the queues kept growing. The latencies of such a baseline excuse almost any delay.

@@ -303,6 +303,7 @@ impl Counts<'_> {
             latency: (&result.latency).into(),
             totals: BaselineTotals {
                 measured: self.requests_in(&self.bins.window),
+                simulated_requests: result.total.arrived,
                 unfinished_ns: result.unfinished_ns,
                 // That judgment needs the scenario, so `run_with_baseline` makes it.
                 has_growing_queues: false,
