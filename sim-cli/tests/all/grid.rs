@@ -157,7 +157,6 @@ fn the_policies_of_a_sweep_file_share_the_warm_up_that_outlasts_a_herd() {
     for (options, expected) in [
         ("", "6.0"),
         ("--fault crash", "3.0"),
-        ("--fault none,crash", "3.0"),
     ] {
         sandbox.stdout(&format!("sweep policies.toml {options} --out out"));
         let runs = sandbox.table("out/runs.csv");

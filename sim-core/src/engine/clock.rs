@@ -166,6 +166,8 @@ pub struct Clock {
     /// because it is set to the length of one slot of the timing wheels.
     pub(crate) tick_ns: Nanos,
     ticks_per_quantum: u64,
+    /// Time 0 of the scenario on the engine's clock.
+    pub(crate) lead_in_ns: Nanos,
     /// The work of the current tick.
     due: DueWork,
     /// The work that needs no step of its own, and is done in the next control step.
@@ -205,6 +207,7 @@ impl Clock {
             parallelism,
             tick_ns: params.context.ticks.tick_ns,
             ticks_per_quantum: params.context.ticks.quantum_ns / params.context.ticks.tick_ns,
+            lead_in_ns: params.context.lead_in_ns,
             due: DueWork::ALL,
             next_step_work: DueWork::NONE,
             next_quanta: DueQuanta::NEVER,
@@ -218,8 +221,14 @@ impl Clock {
         }
     }
 
-    /// Returns the simulated time in nanoseconds: the start of the current tick.
+    /// Returns the simulated time in nanoseconds: the start of the current tick. It is 0 until the scenario's
+    /// `lead_in` is over.
     pub const fn now_ns(&self) -> Nanos {
+        self.engine_ns().saturating_sub(self.lead_in_ns)
+    }
+
+    /// Returns the start of the current tick on the engine's clock, which also counts the lead-in.
+    pub(crate) const fn engine_ns(&self) -> Nanos {
         self.tick * self.tick_ns
     }
 
@@ -424,12 +433,12 @@ impl Clock {
             self.forget_requests();
         }
 
-        self.is_draining = self.now_ns() >= params.window_end_ns;
+        self.is_draining = self.engine_ns() >= params.window_end_ns;
         let is_finished = self.is_boundary
-            && self.now_ns() > params.window_end_ns
-            && (self.now_ns() >= params.limit_ns || is_done());
+            && self.engine_ns() > params.window_end_ns
+            && (self.engine_ns() >= params.limit_ns || is_done());
         NextTick {
-            start_ns: self.now_ns(),
+            start_ns: self.engine_ns(),
             work: self.due,
             is_finished,
         }

@@ -172,7 +172,7 @@ impl Executor {
 
             let running_jobs = self.progress.running.load(Relaxed);
             memory.check(&mut simulation, scenario, running_jobs)?;
-            report_progress(simulation.now_ns() as f64 / scenario.duration_ns.max(1) as f64);
+            report_progress(simulation.progress());
         }
 
         report_progress(1.0);

@@ -134,6 +134,25 @@ impl Job {
 mod tests {
     use super::*;
 
+    #[test]
+    fn the_lead_in_costs_as_much_as_a_warm_up() {
+        let cost_ns = |times: &str| {
+            let text = format!(
+                "{times}
+                outlier_detection = {{}}
+                servers = [{{ count = 10, concurrency = 4, service_time.constant.mean = '10ms' }}]
+                workload.arrivals.poisson.rate = '50%'
+                engine.sample_interval = '1s'"
+            );
+            let scenario = Scenario::parse(&text, &[], &|_| unreachable!());
+            Job::estimate(&scenario.expect("valid")).cost_ns
+        };
+        assert_eq!(
+            cost_ns("lead_in = '20s'\nduration = '10s'"),
+            cost_ns("duration = '30s'")
+        );
+    }
+
     /// Each case estimates how much slower one scenario is than a similar one. The estimate must be
     /// within a factor of 4 of the measured slowdown.
     #[test]

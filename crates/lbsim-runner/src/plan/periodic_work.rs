@@ -123,7 +123,8 @@ fn count_intervals_on_time(scenario: &Scenario, checks: f64) -> f64 {
     // health check, a round of outlier detection, and a flapping server's crash or recovery.
     let mut intervals = 2.0 * checks;
     if let Some(detection) = scenario.health.outlier_detection {
-        let sweeps = seconds(scenario.duration_ns) / seconds(detection.interval_ns);
+        let sweeps =
+            seconds(scenario.lead_in_ns + scenario.duration_ns) / seconds(detection.interval_ns);
         intervals += 2.0 * f64::from(scenario.nodes.count) * sweeps;
     }
     for fault in &scenario.faults {

@@ -25,10 +25,11 @@ use super::prerequisites::{Cause, FileWarning, Prerequisites};
 
 /// The keys and tables whose computed defaults are not worth reporting to the user. These defaults
 /// say nothing about the user's system, or only depend on the length of the run.
-const INCIDENTAL_KEYS: [&str; 8] = [
+const INCIDENTAL_KEYS: [&str; 9] = [
     "duration",
     "warmup",
     "cooldown",
+    "lead_in",
     "faults",
     "engine",
     "workload.arrivals",

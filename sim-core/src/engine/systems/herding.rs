@@ -19,7 +19,7 @@ pub(crate) fn herding(
             total_arrivals += u64::from(arrivals);
         }
 
-        recorders.record_herding(&params, clock.now_ns(), max_arrivals, total_arrivals);
+        recorders.record_herding(&params, clock.engine_ns(), max_arrivals, total_arrivals);
         recorders.herd_interval_end = (clock.quantum + 1).next_multiple_of(params.herd_quanta);
     }
     clock.herding_at(recorders.herd_interval_end);

@@ -33,7 +33,8 @@ const TIMELINE_INTERVALS: u64 = 95;
 /// The intervals of a timeline before the incident, as far as the run has that time.
 const TIMELINE_INTERVALS_BEFORE: u64 = 5;
 
-/// The bins of a run. Every time span that a result describes consists of whole bins.
+/// The bins of a run. Every time span that a result describes consists of whole bins. The times of the bins are on
+/// the scenario's clock.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct ArrivalBins {
     /// The start of each bin, beginning with 0. The last bin starts at the end of the window.
@@ -71,6 +72,8 @@ pub(crate) struct ArrivalBins {
     overdue_ns: Nanos,
     /// The measurement window.
     pub(crate) window: Range<Nanos>,
+    /// Time 0 of the scenario on the engine's clock.
+    pub(crate) lead_in_ns: Nanos,
 }
 
 /// A fault that stops or severely slows servers.
@@ -194,6 +197,7 @@ impl ArrivalBins {
             stalls: stalls_of(events),
             overdue_ns: scenario.in_flight_ns(),
             window,
+            lead_in_ns: scenario.clock_start_ns(),
         })
     }
 
@@ -213,13 +217,14 @@ impl ArrivalBins {
         find_span(&self.starts_ns, at_ns)
     }
 
-    /// Returns the time for which a request counts that was in flight during `time_ns`. `server` is that of
-    /// its first attempt. If that is unknown, it can be any.
+    /// Returns the time for which a request counts that was in flight during `time_ns` of the engine's clock.
+    /// `server` is that of its first attempt. If that is unknown, it can be any.
     ///
     /// A request counts at its arrival, or at the first fault if that meets it in flight. If its own server or
     /// load balancer fails later, it counts at that moment, unless it is overdue by then.
     ///
-    /// A measured request stays in the window. Any other counts for no time in or after it.
+    /// A measured request stays in the window. Any other counts for no time in or after it. A request of the
+    /// lead-in counts for no time at all.
     #[inline]
     pub(crate) fn counted_ns(
         &self,
@@ -227,6 +232,7 @@ impl ArrivalBins {
         outcome: RequestOutcome,
         server: Option<ServerId>,
     ) -> Option<Nanos> {
+        let time_ns = &(time_ns.start.checked_sub(self.lead_in_ns)?..time_ns.end - self.lead_in_ns);
         let failed_ns = match self.first_stall_ns(time_ns, server) {
             None if outcome == RequestOutcome::Lost => Some(time_ns.end),
             stall_ns => stall_ns,

@@ -27,12 +27,12 @@ const MIN_P99_RESPONSES: u64 = 300;
 pub(crate) struct BadByBin(BTreeMap<usize, SloViolations>);
 
 impl BadByBin {
-    /// Adds a request that counts for the time `at_ns`, and that ended at `end_ns`.
+    /// Adds a request that counts for the time `at_ns`, and that ended at `end_ns` of the engine's clock.
     #[cold]
     pub(crate) fn record(&mut self, bins: &ArrivalBins, at_ns: Nanos, end_ns: Nanos) {
         // A closed-loop client sends nothing while it waits, so it is affected until the end.
         let last_ns = if bins.is_closed_loop {
-            end_ns.max(at_ns)
+            (end_ns - bins.lead_in_ns).max(at_ns)
         } else {
             at_ns
         };

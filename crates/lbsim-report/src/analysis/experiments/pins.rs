@@ -14,7 +14,7 @@ use super::experiment::{Experiment, Intervention, unset};
 use super::original::Original;
 
 /// Returns the overrides that keep an experiment comparable with the `original`, which was resolved from
-/// `explicit`. They select its policy, and set the same duration, warm-up and fault times.
+/// `explicit`. They select its policy, and set the same duration, warm-up, lead-in and fault times.
 pub(super) fn pin_runs(original: &Original<'_>, explicit: &Document) -> Vec<Assignment> {
     let scenario = original.scenario;
     let policy = scenario.policy.name();
@@ -119,6 +119,21 @@ mod tests {
         let capacity = |key| scenario(key).capacity_per_s() / original.capacity_per_s();
         assert!((capacity("servers.N.concurrency") - 2.0).abs() < 1e-9);
         assert!((capacity("servers.N.speed") - 1.0).abs() < 1e-5);
+    }
+
+    #[test]
+    fn an_experiment_keeps_the_lead_in_of_a_default_fault() {
+        let (original, all) = experiments(
+            "duration = '8s'\nreplications = 1\nbalancers.count = 8\nfaults = [{ crash = {} }]\n\
+             workload.arrivals.poisson.rate = '70%'\n\
+             servers = [{ count = 4, concurrency = 2, service_time.exponential.mean = '30ms' }]",
+        );
+        // The initial herd lasts 15 x 8 service times.
+        assert_eq!(format_duration(original.lead_in_ns), "4s");
+        assert!(all.len() > 5);
+        for (key, changed) in &all {
+            assert_eq!(changed.lead_in_ns, original.lead_in_ns, "{key}");
+        }
     }
 
     #[test]

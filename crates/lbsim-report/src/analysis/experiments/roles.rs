@@ -31,6 +31,7 @@ const ROLES: [(Role, &[&str]); 3] = [
             "duration",
             "warmup",
             "cooldown",
+            "lead_in",
             "seed",
             "replications",
             "expect",

@@ -7,9 +7,10 @@ use sim_core::config::{CustomPolicy, Scenario};
 use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::path_covers;
 
+use super::start_up;
 use crate::plan::PlannedPoint;
 use crate::study::audit::SettingsAudit;
-use crate::study::{DefaultWorkers, Document, POLICY, Study, assign};
+use crate::study::{DefaultWorkers, Document, Study, assign};
 use crate::sweep::Sweep;
 use crate::util::files::embedded_text;
 
@@ -32,14 +33,15 @@ static TABLE: LazyLock<Table> =
     LazyLock::new(|| toml::from_str(include_str!("defaults.toml")).expect("valid"));
 
 /// Returns the scenario that edbda7801 has simulated for `point` of `sweep`, and removes the newer defaults from the
-/// point's audit.
+/// point's audit. `scenario` is what fafc9ee98 would have simulated.
 pub(super) fn restore(
     sweep: &Sweep,
     point: &mut PlannedPoint,
+    scenario: Scenario,
     custom: &[CustomPolicy],
 ) -> Scenario {
     restore_workers(sweep, point);
-    let scenario = restore_times(sweep, point).unwrap_or_else(|| Scenario::clone(point.scenario()));
+    let scenario = restore_times(sweep, point, &scenario).unwrap_or(scenario);
     restore_proxy(&scenario, point, custom).unwrap_or(scenario)
 }
 
@@ -55,33 +57,20 @@ fn restore_workers(sweep: &Sweep, point: &mut PlannedPoint) {
     }
 }
 
-/// Returns the scenario of `point` with times that do not wait for an initial herd, or `None` if it has those.
-fn restore_times(sweep: &Sweep, point: &PlannedPoint) -> Option<Scenario> {
+/// Returns the `scenario` of `point` with times that do not wait for an initial herd, or `None` if it has those.
+fn restore_times(sweep: &Sweep, point: &PlannedPoint, scenario: &Scenario) -> Option<Scenario> {
     if sweep.kind.is_league() {
         return None;
     }
-    let loader = &sweep.plan.loader;
-    let resolve = |document: &Document| {
-        loader
-            .resolve(document, &mut sweep.inputs.records.clone())
-            .ok()
-    };
-
-    let mut document = sweep.document(point);
-    let mut without_herd = document.clone();
-    without_herd.set([assign(POLICY, "random")]);
-    let plain = Arc::clone(&resolve(&without_herd)?.scenarios[0]);
-    if plain.warmup_ns >= point.scenario().warmup_ns {
+    let plain = start_up::resolve_without_start_up(sweep, point)?;
+    if plain.warmup_ns >= scenario.warmup_ns {
         return None;
     }
 
-    document.set([
-        assign("warmup", format!("{}ns", plain.warmup_ns)),
-        assign("duration", format!("{}ns", plain.duration_ns)),
-    ]);
-    Some(Scenario::clone(
-        resolve(&document)?.scenarios.get(point.position)?,
-    ))
+    let mut restored =
+        start_up::resolve_with_times(sweep, point, plain.warmup_ns, Some(plain.duration_ns))?;
+    start_up::restore_start(sweep, point, &mut restored);
+    Some(restored)
 }
 
 /// Returns `scenario` with the rows of [`TABLE`] that apply to it, or `None` if its policy is not a proxy.

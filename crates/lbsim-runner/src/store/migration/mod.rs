@@ -6,6 +6,7 @@
 mod defaults;
 mod plan;
 mod run;
+mod start_up;
 
 use std::path::Path;
 use std::sync::LazyLock;

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use sim_core::config::{Arrivals, CustomPolicy, Scenario};
 use sim_core::util::time::{Nanos, SECOND};
 
-use super::{FIRST_ENGINE, NAMES, defaults};
+use super::{FIRST_ENGINE, NAMES, defaults, start_up};
 use crate::execute::Cost;
 use crate::plan::identity::canonicalize;
 use crate::plan::{Keep, PlannedPoint, RunSpec};
@@ -22,7 +22,7 @@ use crate::store::manifest::Manifest;
 use crate::store::stored_plan::StoredPlan;
 use crate::study::load::Loader;
 use crate::sweep::{Inputs, Sweep, SweepKind};
-use crate::util::digest::value_digest;
+use crate::util::digest::digest;
 use crate::util::error::StoreError;
 
 /// The number with which 0.1.0 started the text of each ID.
@@ -94,11 +94,15 @@ pub(super) fn reconstruct(
     let mut id_by_planned_id = BTreeMap::new();
     for (number, (mut point, spec)) in list_points(&plan.points, &plan.specs).enumerate() {
         let is_log_check = number >= shown_count;
-        let mut scenario = if is_first_build && !is_log_check {
-            defaults::restore(&sweep, &mut point, custom)
-        } else {
+        let mut scenario = if is_log_check {
             Scenario::clone(&spec.scenario)
+        } else {
+            start_up::restore_times(&sweep, &point)
         };
+        start_up::restore_start(&sweep, &point, &mut scenario);
+        if is_first_build && !is_log_check {
+            scenario = defaults::restore(&sweep, &mut point, scenario, custom);
+        }
 
         let mut id = None;
         if let Some(runs) = rows.remove(&number) {
@@ -179,14 +183,22 @@ fn compute_id(scenario: &Scenario, inputs: &Inputs, engine: &str) -> String {
         _ => None,
     };
     let binary = None::<&str>;
-    value_digest(&(
-        SCHEMA,
-        engine,
-        &NAMES.metrics,
-        canonicalize(scenario),
-        trace,
-        binary,
-    ))
+
+    // The layout of 0.1.0 lacks `lead_in`, which follows these three fields and is a single byte if it is 0.
+    let mut settings = encode(&canonicalize(scenario));
+    let times = (
+        scenario.duration_ns,
+        scenario.warmup_ns,
+        scenario.cooldown_ns,
+    );
+    settings.remove(encode(&times).len());
+
+    let build = encode(&(SCHEMA, engine, &NAMES.metrics));
+    digest(&[build, settings, encode(&(trace, binary))].concat())
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(value).expect("the lengths of all lists are known")
 }
 
 /// Returns the runs of each point in the tables of `directory`, or `None` if the tables are missing or damaged.
