@@ -154,10 +154,7 @@ fn the_policies_of_a_sweep_file_share_the_warm_up_that_outlasts_a_herd() {
         "base = 'fleet.toml'\nreplications = 1\naxes.policy = ['random', 'lowest_latency']",
     );
 
-    for (options, expected) in [
-        ("", "6.0"),
-        ("--fault crash", "3.0"),
-    ] {
+    for (options, expected) in [("", "6.0"), ("--fault crash", "3.0")] {
         sandbox.stdout(&format!("sweep policies.toml {options} --out out"));
         let runs = sandbox.table("out/runs.csv");
         for run in &runs {

@@ -45,6 +45,15 @@ impl InitialEntries {
         Self { cache, residence }
     }
 
+    /// Describes the same cache if the keys are divided among this many servers, whose caches then act as one.
+    pub(crate) fn with_shards(self, shards: f64) -> Self {
+        Self::new(SteadyCache {
+            size_keys: self.cache.size_keys * shards,
+            per_s: self.cache.per_s * shards,
+            ..self.cache
+        })
+    }
+
     /// Returns the hit ratio of the cache in its steady state.
     pub(crate) fn hit_ratio(&self) -> f64 {
         let mut hit_ratio = 0.0;

@@ -59,11 +59,11 @@ impl Parameters for RingHashConfig {
 
     fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         if self.takes_nearest {
-            let config = self.clone();
-            let hasher = context.hasher;
-            let build = move |weights: &[f64]| NearestRing(config.build_ring(weights, hasher));
-            let table = FleetTable::new(context, build);
-            boxed(HashPolicy::new(context, table, &self.keyed))
+            boxed(HashPolicy::new(
+                context,
+                self.nearest_table(context),
+                &self.keyed,
+            ))
         } else {
             boxed(HashPolicy::new(context, self.table(context), &self.keyed))
         }
@@ -76,6 +76,15 @@ impl RingHashConfig {
         let config = self.clone();
         let hasher = context.hasher;
         FleetTable::new(context, move |weights| config.build_ring(weights, hasher))
+    }
+
+    /// Returns the ring of one load balancer for `lookup = "nearest"`.
+    pub(crate) fn nearest_table(&self, context: &PolicyContext) -> FleetTable<NearestRing> {
+        let config = self.clone();
+        let hasher = context.hasher;
+        FleetTable::new(context, move |weights| {
+            NearestRing(config.build_ring(weights, hasher))
+        })
     }
 
     fn build_ring(&self, weights: &[f64], hasher: Hasher) -> Ring {

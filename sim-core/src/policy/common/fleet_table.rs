@@ -74,6 +74,11 @@ impl<T: Send + Sync + 'static> FleetTable<T> {
         }
     }
 
+    /// Returns the table as it is now, which later changes of the fleet do not affect.
+    pub(crate) fn share(&self) -> Arc<T> {
+        Arc::clone(&self.table)
+    }
+
     /// Returns the table for the fleet of `candidates`.
     #[inline]
     pub(crate) fn get(&mut self, candidates: &Candidates<'_>) -> &T {

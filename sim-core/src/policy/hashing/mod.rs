@@ -9,6 +9,7 @@
 //! therefore see the same positions, and their effect averages out over replications.
 
 pub(crate) mod bound;
+pub(crate) mod homes;
 pub(crate) mod maglev;
 pub(crate) mod ring;
 

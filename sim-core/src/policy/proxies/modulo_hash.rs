@@ -43,7 +43,7 @@ impl Parameters for ModuloHashConfig {
             tracker: ChangeTracker::default(),
             was_eligible: vec![false; context.servers as usize],
             server_list_changes: 0,
-            ends: Vec::new(),
+            positions: Positions::default(),
         })
     }
 }
@@ -62,12 +62,35 @@ struct ModuloHash {
     hasher: Hasher,
     /// Requests are no changes here, because a scenario cannot make this policy skip a server at its `limit`.
     tracker: ChangeTracker,
-    /// Whether each server is in `ends`.
+    /// Whether each server is in `positions`.
     was_eligible: Vec<bool>,
     /// [`Candidates::server_list_changes`] at the last selection.
     server_list_changes: u32,
-    /// The eligible servers in the order of their positions, each with the end of its positions.
-    ends: Vec<(u64, ServerId)>,
+    /// The positions of the eligible servers.
+    positions: Positions,
+}
+
+/// Servers in the order of their positions, each with the end of its positions.
+#[derive(Debug, Default)]
+pub(crate) struct Positions(Vec<(u64, ServerId)>);
+
+impl Positions {
+    /// Divides the positions anew among `servers`. `weights` is indexed by server ID.
+    pub(crate) fn assign(&mut self, servers: impl Iterator<Item = ServerId>, weights: &[f64]) {
+        let mut end = 0;
+        self.0.clear();
+        for server in servers {
+            end += ((weights[server] * POSITIONS_PER_WEIGHT) as u64).max(1);
+            self.0.push((end, server));
+        }
+    }
+
+    /// Returns the server that gets `hash`, or `None` if there are no servers.
+    pub(crate) fn find(&self, hash: u64) -> Option<ServerId> {
+        let &(total, _) = self.0.last()?;
+        let position = hash % total;
+        Some(self.0[self.0.partition_point(|&(end, _)| end <= position)].1)
+    }
 }
 
 impl Policy for ModuloHash {
@@ -82,17 +105,10 @@ impl Policy for ModuloHash {
             is_eligible != was_eligible
         });
         if has_changed {
-            let mut end = 0;
-            self.ends.clear();
-            for server in candidates.eligible(Gate::Off) {
-                end += ((self.weights[server] * POSITIONS_PER_WEIGHT) as u64).max(1);
-                self.ends.push((end, server));
-            }
+            self.positions
+                .assign(candidates.eligible(Gate::Off), &self.weights);
         }
-
-        let &(total, _) = self.ends.last()?;
-        let position = self.hasher.key(candidates.key()) % total;
-        Some(self.ends[self.ends.partition_point(|&(end, _)| end <= position)].1)
+        self.positions.find(self.hasher.key(candidates.key()))
     }
 
     fn on_state_change(&mut self, server: ServerId, state: &ServerState) {

@@ -46,6 +46,11 @@ impl EventServer {
         let Some(expiry_ns) = initial.expiry_ns(work.key(), seed, cx.at_ns) else {
             return false;
         };
+        let homes = cx.params.key_homes.as_ref();
+        if homes.is_some_and(|homes| !homes.is_home(self.id, work.key())) {
+            return false;
+        }
+
         let limits = CacheLimits {
             ttl_ns: Some(expiry_ns - cx.at_ns),
             ..config.limits
