@@ -130,8 +130,8 @@ mod tests {
 
     #[test]
     fn a_stated_time_or_start_has_no_lead_in() {
-        let cache = "workload.keys.uniform.count = 9\n\
-            servers.0.cache = { size = 9, miss_penalty.constant.mean = '0.001ms' }";
+        let cache = "workload.arrivals.poisson.rate = '999/s'\nworkload.keys.uniform.count = 9\n\
+            servers.0.cache = { size = 9, miss_penalty.constant.mean = '1us' }";
         let cold = "servers.0.cold_start = { factor = 2, decay = '1s' }";
         let ramp = "workload.arrivals = { ramp = { from = '1/s', to = '4/s', over = '9s' } }";
         let trace = "workload.arrivals = { trace = { file = 'f', length = '120s', loop = true } }";

@@ -156,9 +156,9 @@ mod tests {
         let (result, _) = record(&scenario);
 
         let samples = result.series.iter().map(|bin| bin.counts.arrived);
-        assert_eq!(Vec::from_iter(samples), [100; 40]);
+        assert_eq!(samples.collect::<Vec<_>>(), [100; 40]);
         let frames = result.frames.iter().map(|frame| frame.counts.arrived);
-        assert_eq!(Vec::from_iter(frames), [250; 16]);
+        assert_eq!(frames.collect::<Vec<_>>(), [250; 16]);
     }
 
     #[test]

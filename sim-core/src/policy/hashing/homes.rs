@@ -75,7 +75,7 @@ impl KeyHomes {
         let mut home_count = 0;
         for key in 0..SAMPLED_KEYS {
             let hash = self.hasher.key(key);
-            let mut homes = Vec::from_iter(self.routes.iter().filter_map(|route| route(hash)));
+            let mut homes: Vec<_> = self.routes.iter().filter_map(|route| route(hash)).collect();
             homes.sort_unstable();
             homes.dedup();
             home_count += homes.len();

@@ -87,6 +87,7 @@ pub(super) fn reconstruct(
         .unwrap_or_default();
 
     let is_first_build = manifest.build.engine == FIRST_ENGINE;
+    let earlier_times = start_up::EarlierTimes::new(&sweep);
     let plan = &sweep.plan;
     let shown_count = plan.shown_points().len();
     let mut points = Vec::new();
@@ -97,7 +98,7 @@ pub(super) fn reconstruct(
         let mut scenario = if is_log_check {
             Scenario::clone(&spec.scenario)
         } else {
-            start_up::restore_times(&sweep, &point)
+            earlier_times.restore(&point)
         };
         start_up::restore_start(&sweep, &point, &mut scenario);
         if is_first_build && !is_log_check {

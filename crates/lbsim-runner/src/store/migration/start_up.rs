@@ -3,6 +3,8 @@
 //! The times of a point without faults also differed. Its warm-up did not wait for a blackout, and it ran at least
 //! as long as the points that differ only in their policy and their faults.
 
+use std::collections::BTreeMap;
+
 use sim_core::config::Scenario;
 use sim_core::util::time::Nanos;
 
@@ -26,60 +28,96 @@ pub(super) fn restore_start(sweep: &Sweep, point: &PlannedPoint, scenario: &mut 
     }
 }
 
-/// Returns the scenario of `point` with the warm-up and the duration of the commit fafc9ee98.
-pub(super) fn restore_times(sweep: &Sweep, point: &PlannedPoint) -> Scenario {
-    restore_times_without_faults(sweep, point).unwrap_or_else(|| Scenario::clone(point.scenario()))
+/// The warm-up and the duration of a point.
+#[derive(Clone, Copy)]
+struct Times {
+    warmup_ns: Nanos,
+    duration_ns: Nanos,
 }
 
-/// Returns `None` if the times of `point` have not changed.
-fn restore_times_without_faults(sweep: &Sweep, point: &PlannedPoint) -> Option<Scenario> {
-    let scenario = point.scenario();
-    if !scenario.faults.is_empty() || scenario.trace_end_ns().is_some() || sweep.kind.is_league() {
-        return None;
-    }
-    let (healthy, faulty): (Vec<_>, Vec<_>) =
-        list_siblings(sweep, point).partition(|it| it.scenario().faults.is_empty());
-    let has_blackout = |it: &&PlannedPoint| it.scenario().policy.blackout_ns().is_some();
-    if faulty.is_empty() && !healthy.iter().any(has_blackout) {
-        return None;
+/// The times that the commit fafc9ee98 gave to the points without faults, where they may differ from today's.
+pub(super) struct EarlierTimes<'s> {
+    sweep: &'s Sweep,
+    /// The times by [`list_other_axes`].
+    by_axes: BTreeMap<Vec<String>, Times>,
+}
+
+impl<'s> EarlierTimes<'s> {
+    pub fn new(sweep: &'s Sweep) -> Self {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for point in sweep.plan.shown_points() {
+            groups
+                .entry(list_other_axes(point))
+                .or_default()
+                .push(point);
+        }
+
+        let mut by_axes = BTreeMap::new();
+        for (axes, points) in groups {
+            if let Some(times) = find_times(sweep, &points) {
+                by_axes.insert(axes, times);
+            }
+        }
+        Self { sweep, by_axes }
     }
 
-    let document = sweep.document(point);
-    let longest_faulty_ns =
-        |time_ns: fn(&Scenario) -> Nanos| faulty.iter().map(|it| time_ns(it.scenario())).max();
-    let herds_ns = healthy.iter().map(|it| it.scenario().initial_herd_ns());
-    let is_steady = healthy
+    /// Returns the scenario of `point` with its earlier times.
+    pub fn restore(&self, point: &PlannedPoint) -> Scenario {
+        if point.scenario().faults.is_empty()
+            && let Some(times) = self.by_axes.get(&list_other_axes(point))
+            && let Some(scenario) =
+                resolve_with_times(self.sweep, point, times.warmup_ns, Some(times.duration_ns))
+        {
+            return scenario;
+        }
+        Scenario::clone(point.scenario())
+    }
+}
+
+/// Returns the values of `point` on all axes except the policy and the faults.
+fn list_other_axes(point: &PlannedPoint) -> Vec<String> {
+    let others = point.axis_values.iter().filter(|(key, _)| key != FAULTS);
+    others.map(|(_, value)| value.clone()).collect()
+}
+
+/// Returns the earlier times of those `points` that have no faults, or `None` if their times have not changed.
+/// `points` differ only in their policy and their faults.
+fn find_times(sweep: &Sweep, points: &[&PlannedPoint]) -> Option<Times> {
+    let (mut healthy, faulty): (Vec<&PlannedPoint>, Vec<_>) = points
         .iter()
-        .any(|it| Scenario::find_warmup_after_start_up_ns(&[it.scenario()]).is_some());
-    let herd_ns = herds_ns.max().filter(|&ns| ns > 0 && is_steady);
+        .partition(|point| point.scenario().faults.is_empty());
+    let first = *healthy.first()?;
+    let scenarios: Vec<&Scenario> = healthy.iter().map(|point| &**point.scenario()).collect();
+    let has_blackout = scenarios.iter().any(|it| it.policy.blackout_ns().is_some());
+    let has_changed = has_blackout || !faulty.is_empty();
+    if !has_changed || first.scenario().trace_end_ns().is_some() || sweep.kind.is_league() {
+        return None;
+    }
 
-    let mut warmup_ns = resolve_without_start_up(sweep, point)?.warmup_ns;
-    if let Some(herd_ns) = herd_ns
-        && !document.has("warmup")
-    {
-        let after_herd_ns = warmup_ns.max(herd_ns.min(scenario.duration_ns / 2));
-        warmup_ns = longest_faulty_ns(|it| it.warmup_ns).unwrap_or(after_herd_ns);
+    let longest_herd_ns = scenarios.iter().map(|it| it.initial_herd_ns()).max()?;
+    let has_herd =
+        longest_herd_ns > 0 && Scenario::find_warmup_after_start_up_ns(&scenarios).is_some();
+    let mut warmup_ns = resolve_without_start_up(sweep, first)?.warmup_ns;
+    if has_herd {
+        let faulty_ns = faulty.iter().map(|it| it.scenario().warmup_ns).max();
+        let herd_ns = longest_herd_ns.min(first.scenario().warmup_ns);
+        warmup_ns = faulty_ns.unwrap_or(warmup_ns.max(herd_ns));
     }
 
     // With a herd, a point took the duration of the faulty points even if its own was longer.
-    let mut duration_ns = longest_faulty_ns(|it| it.duration_ns);
-    if herd_ns.is_none() || duration_ns.is_none() {
-        for sibling in healthy {
-            let own_ns = resolve_with_times(sweep, sibling, warmup_ns, None)?.duration_ns;
+    let mut duration_ns = faulty.iter().map(|it| it.scenario().duration_ns).max();
+    if !has_herd || faulty.is_empty() {
+        // The policies of one combination share their duration.
+        healthy.dedup_by_key(|point| point.combination);
+        for point in healthy {
+            let own_ns = resolve_with_times(sweep, point, warmup_ns, None)?.duration_ns;
             duration_ns = duration_ns.max(Some(own_ns));
         }
     }
-    resolve_with_times(sweep, point, warmup_ns, duration_ns)
-}
-
-/// Iterates over the points of `sweep` that differ from `point` at most in their policy and their faults.
-fn list_siblings<'s>(
-    sweep: &'s Sweep,
-    point: &'s PlannedPoint,
-) -> impl Iterator<Item = &'s PlannedPoint> {
-    let other_axes = |it: &'s PlannedPoint| it.axis_values.iter().filter(|(key, _)| key != FAULTS);
-    let points = sweep.plan.shown_points().iter();
-    points.filter(move |other| other_axes(other).eq(other_axes(point)))
+    Some(Times {
+        warmup_ns,
+        duration_ns: duration_ns?,
+    })
 }
 
 /// Returns the scenario of `point` under a policy that starts with neither a herd nor a blackout.
@@ -111,4 +149,64 @@ fn resolve(
     let mut records = sweep.inputs.records.clone();
     let study = sweep.plan.loader.resolve(&document, &mut records).ok()?;
     Some(Scenario::clone(study.scenarios.get(position)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use sim_core::util::time::SECOND;
+
+    use super::*;
+    use crate::study::load::Loader;
+    use crate::sweep::Inputs;
+
+    /// Returns the scenario that fafc9ee98 has simulated for each point of a sweep over `axes`. Under `lowest_latency`,
+    /// the initial herd of the fleet lasts 15 x 20 service times of 20 ms.
+    fn restore(axes: &str) -> Vec<Scenario> {
+        let inputs = Inputs {
+            scenario: "balancers.count = 20\nworkload.arrivals.poisson.rate = '99/s'\n\
+                workload.keys.uniform.count = 9\n[[servers]]\ncount = 4\nconcurrency = 2\n\
+                service_time = '20ms'\ncache = { size = 9, miss_penalty.constant.mean = '1ms' }"
+                .to_owned(),
+            sweep: Some(format!("base = 'a.toml'\n[axes]\n{axes}")),
+            ..Inputs::default()
+        };
+        let sweep = Sweep::restore(inputs, Loader::default()).expect("valid");
+        let times = EarlierTimes::new(&sweep);
+
+        let mut scenarios = Vec::new();
+        for point in &sweep.plan.points {
+            let mut scenario = times.restore(point);
+            restore_start(&sweep, point, &mut scenario);
+            scenarios.push(scenario);
+        }
+        scenarios
+    }
+
+    #[test]
+    fn a_point_gets_its_earlier_times() {
+        let faults = "faults = [[], [{ crash = {} }]]";
+        // The lead-in, the warm-up and the duration.
+        for (policies, faults, expected_s) in [
+            ("'random', 'grpc_wrr'", "", [0, 3, 30]),
+            ("'lowest_latency', 'grpc_wrr'", "", [0, 6, 33]),
+            ("'random', 'grpc_wrr'", faults, [0, 3, 31]),
+            ("'random', 'lowest_latency'", faults, [0, 3, 31]),
+        ] {
+            for it in restore(&format!("policy = [{policies}]\n{faults}")) {
+                let times_s = [it.lead_in_ns, it.warmup_ns, it.duration_ns].map(|ns| ns / SECOND);
+                assert_eq!(times_s, expected_s, "{policies}, {faults}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_cache_was_warm_only_if_the_user_said_so() {
+        for (axis, expected) in [
+            ("seed = [1]", false),
+            ("'servers.0.cache.initial' = ['warm']", true),
+        ] {
+            let cache = restore(axis).remove(0).servers.remove(0).behavior.cache;
+            assert_eq!(cache.expect("a cache").starts_warm, expected, "{axis}");
+        }
+    }
 }
