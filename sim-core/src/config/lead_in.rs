@@ -21,7 +21,7 @@ use crate::util::time::Nanos;
 
 impl Scenario {
     /// Returns the default of `lead_in` for `scenarios`, which are those of the policies in the file `root`: the
-    /// warm-up that they would share without their faults.
+    /// warm-up that they would share without their faults. Returns 0 if their own warm-up is that long already.
     pub(super) fn find_default_lead_in_ns(scenarios: &[Self], root: &Value) -> Nanos {
         if !scenarios.iter().all(|it| it.needs_lead_in(root)) {
             return 0;
@@ -35,7 +35,9 @@ impl Scenario {
                 .max(healthy.default_warmup_ns())
                 .max(healthy.start_up_ns());
         }
-        lead_in_ns
+
+        let is_settled = scenarios.iter().all(|it| it.warmup_ns >= lead_in_ns);
+        if is_settled { 0 } else { lead_in_ns }
     }
 
     /// Returns whether the scenario has faults, and its file `root` asks for no particular state of the fleet at
@@ -108,23 +110,32 @@ mod tests {
     #[test]
     fn the_lead_in_is_the_warm_up_of_the_same_fleet_without_its_fault() {
         for (change, expected_s) in [
-            ("", 3),
             (HERD, 15),
-            ("balancers.count = 50\npolicy = 'adaptive'", 3),
             (
                 "balancers.count = 50\npolicy = ['adaptive', 'lowest_latency']",
                 15,
             ),
             ("balancers.count = 50\nduration = '10s'", 5),
             ("policy = ['random', 'grpc_wrr']", 20),
-            ("servers.0.service_time.exponential.mean = '2s'", 40),
-            // A million requests arrive in 0.7 s.
-            ("servers.0.count = 10000", 1),
         ] {
             let healthy = fleet_with(&[change]);
             let times_ns = [fleet_with(&[CRASH, change]).lead_in_ns, healthy.warmup_ns];
             assert_eq!(times_ns, [expected_s * SECOND; 2], "{change}");
             assert_eq!(healthy.lead_in_ns, 0, "{change}");
+        }
+    }
+
+    /// The herd of ten load balancers lasts 3 s, and that of eleven 4 s.
+    #[test]
+    fn a_fleet_that_settles_in_its_warm_up_has_no_lead_in() {
+        for (change, expected_s) in [
+            ("balancers.count = 10", 0),
+            ("balancers.count = 11", 4),
+            ("balancers.count = 50\npolicy = 'adaptive'", 0),
+            ("servers.0.service_time.exponential.mean = '2s'", 0),
+        ] {
+            let lead_in_ns = fleet_with(&[CRASH, change]).lead_in_ns;
+            assert_eq!(lead_in_ns, expected_s * SECOND, "{change}");
         }
     }
 
@@ -134,6 +145,7 @@ mod tests {
             servers.0.cache = { size = 9, miss_penalty.constant.mean = '1us' }";
         let cold = "servers.0.cold_start = { factor = 2, decay = '1s' }";
         let ramp = "workload.arrivals = { ramp = { from = '1/s', to = '4/s', over = '9s' } }";
+        let shift = format!("balancers.shift = {{ at = '1s', traffic = {:?} }}", [1; 50]);
         let trace = "workload.arrivals = { trace = { file = 'f', length = '120s', loop = true } }";
 
         for (changes, expected_s) in [
@@ -142,21 +154,18 @@ mod tests {
             (&["warmup = '3s'"], 0),
             (&[ramp], 0),
             (&[trace], 0),
-            (
-                &["balancers.shift = { at = '1s', traffic = [1, 1, 1, 2] }"],
-                0,
-            ),
+            (&[&shift], 0),
             (&["discovery.initial = 'empty'"], 0),
             (&[cold, "servers.0.cold_start.initial = 'cold'"], 0),
             (&[cache, "servers.0.cache.initial = 'empty'"], 0),
-            (&[cold], 3),
-            (&[cache], 3),
-            (&[cache, "servers.0.cache.initial = 'warm'"], 3),
-            (&["faults.0.for = '1s'", "duration = '60s'"], 3),
+            (&[cold], 15),
+            (&[cache], 15),
+            (&[cache, "servers.0.cache.initial = 'warm'"], 15),
+            (&["faults.0.for = '1s'", "duration = '60s'"], 15),
             (&["warmup = '3s'", "lead_in = '7s'"], 7),
             (&["lead_in = '0s'"], 0),
         ] {
-            let scenario = fleet_with(&[&[CRASH], changes].concat());
+            let scenario = fleet_with(&[&[CRASH, HERD], changes].concat());
             assert_eq!(scenario.lead_in_ns, expected_s * SECOND, "{changes:?}");
         }
     }

@@ -16,7 +16,7 @@ pub const COST_KEYS: [KeyColumn; 4] = [
     },
     KeyColumn {
         name: "requests",
-        meaning: "Simulated requests, including those of the warm-up, the cooldown and any baseline that no other run has simulated; 0 if the run failed.",
+        meaning: "Simulated requests, including those of the lead-in, the warm-up, the cooldown and any baseline that no other run has simulated; 0 if the run failed.",
     },
     KeyColumn {
         name: "wall_s",
