@@ -18,7 +18,7 @@ use sim_core::config::Scenario;
 use sim_core::util::time::{Nanos, SECOND};
 
 use crate::execute::{ExecuteError, Executor, Runs};
-use crate::plan::{Growth, Job, Plan, RunId, Settling, Shard, Stage, StageSize};
+use crate::plan::{Growth, Job, Plan, PlannedPoint, RunId, Settling, Shard, Stage, StageSize};
 use crate::results::{Point, Results};
 use crate::sweep::Sweep;
 
@@ -27,6 +27,8 @@ const BUDGET_NS: u64 = 8 * SECOND;
 /// With an incident, the budget is at least this many times the first stage, because a large fleet needs as many runs
 /// as a small one.
 const INCIDENT_BUDGET_FACTOR: u64 = 8;
+/// A point that may have settled by luck gets another stage if that takes at most this estimated CPU time.
+const NEGLIGIBLE_COST_NS: u64 = SECOND / 2;
 /// Each stage of [`Growth::LongerRuns`] is this many times as long as the previous one.
 const LENGTH_FACTOR: u64 = 4;
 /// The most runs that [`Growth::MoreRuns`] gives a point.
@@ -116,13 +118,23 @@ fn grow_unsettled_points(plan: &mut Plan, runs: &Runs) -> Vec<Stage> {
             continue;
         };
 
-        let mut settling = Settling::Settled;
-        if !rules::has_settled(&point, growth) {
-            settling = Settling::OutOfBudget;
-            if let Some(size) = find_next_size(plan, index, first, &point, growth) {
-                added.extend(plan.add_stage(index, first, size));
-            }
+        let has_settled = rules::has_settled(&point, growth);
+        let mut budget_ns = find_remaining_budget_ns(plan, index, first);
+        if has_settled {
+            let is_in_doubt = growth == Growth::LongerRuns && rules::may_be_lucky(&point);
+            budget_ns = budget_ns.min(if is_in_doubt { NEGLIGIBLE_COST_NS } else { 0 });
         }
+        if budget_ns > 0
+            && let Some(size) = find_next_size(&plan.points[index], &point, growth, budget_ns)
+        {
+            added.extend(plan.add_stage(index, first, size));
+        }
+
+        let settling = if has_settled {
+            Settling::Settled
+        } else {
+            Settling::OutOfBudget
+        };
         plan.later.settling_by_point.insert(index, settling);
     }
     added
@@ -134,26 +146,25 @@ fn collect_if_complete(plan: &Plan, index: usize, stage: Stage, runs: &Runs) -> 
     (point.run_metrics().count() == stage.replications as usize).then_some(point)
 }
 
-/// Returns the size of the next stage of `point`, which is at `index` in `plan`, or `None` if it can afford none.
+/// Returns the size of the next stage of `point`, which comes from `planned`, or `None` if none fits into `budget_ns`.
 fn find_next_size(
-    plan: &Plan,
-    index: usize,
-    first: Stage,
+    planned: &PlannedPoint,
     point: &Point,
     growth: Growth,
+    budget_ns: u64,
 ) -> Option<StageSize> {
     let mut size = StageSize::new(&point.scenario, point.runs.len() as u32);
     match growth {
         Growth::LongerRuns => {
-            if !plan.points[index].states("warmup") {
+            if !planned.states("warmup") {
                 size.warmup_ns = size.duration_ns;
             }
             size.duration_ns = size.duration_ns.saturating_mul(LENGTH_FACTOR);
-            can_afford_length(plan, index, first, size).then_some(size)
+            fits_budget(planned, size, budget_ns).then_some(size)
         }
         Growth::MoreRuns => {
             let run_ns = Job::estimate(&point.scenario).cost_ns.max(1);
-            let affordable = find_remaining_budget_ns(plan, index, first) / run_ns;
+            let affordable = budget_ns / run_ns;
             let wanted = size
                 .replications
                 .min(MAX_RUNS.saturating_sub(size.replications));
@@ -164,13 +175,10 @@ fn find_next_size(
     }
 }
 
-/// Returns whether the point at `index` can afford a stage of `size`, whose times differ from those of its last stage.
-fn can_afford_length(plan: &Plan, index: usize, first: Stage, size: StageSize) -> bool {
-    let Some(scenario) = plan.points[index].resize(size) else {
-        return false;
-    };
-    let cost_ns = estimate_cost_ns(&scenario, size.replications);
-    cost_ns <= find_remaining_budget_ns(plan, index, first)
+/// Returns whether all runs of a stage of `planned` with this `size` take at most `budget_ns`.
+fn fits_budget(planned: &PlannedPoint, size: StageSize, budget_ns: u64) -> bool {
+    let scenario = planned.resize(size);
+    scenario.is_some_and(|scenario| estimate_cost_ns(&scenario, size.replications) <= budget_ns)
 }
 
 /// Returns the estimated work that further stages of the point at `index` may take.
@@ -224,7 +232,8 @@ fn equalize_lengths(plan: &mut Plan, runs: &Runs) -> Vec<Stage> {
     for (index, first, mut size, since_ns) in growing {
         let missing_ns = longest_ns.unwrap_or(0) - since_ns;
         size.duration_ns += missing_ns;
-        if missing_ns > 0 && can_afford_length(plan, index, first, size) {
+        let budget_ns = find_remaining_budget_ns(plan, index, first);
+        if missing_ns > 0 && fits_budget(&plan.points[index], size, budget_ns) {
             added.extend(plan.add_stage(index, first, size));
         }
     }

@@ -13,6 +13,9 @@ use crate::results::Point;
 const MAX_DRIFT: f64 = 0.1;
 /// The intervals of the p99 and of the error rate must be within this share of their values.
 const MAX_STEADY_WIDTH: f64 = 0.1;
+/// The interval of five short runs is often narrow by luck, and the p99 is then too low, because the runs have missed
+/// the rare long queues. An interval within this share is rarely that wrong.
+const MAX_TRUSTED_WIDTH: f64 = 0.05;
 /// An error rate that is known to within 0.1 points has settled, however low it is.
 const NEGLIGIBLE_ERROR_RATE: f64 = 0.001;
 /// The interval of the errors of an incident must be within this share. The estimate is then almost never off by a
@@ -43,6 +46,12 @@ pub(super) fn has_settled(point: &Point, growth: Growth) -> bool {
                 || is_within(MetricId::Errors, MAX_INCIDENT_WIDTH, NEGLIGIBLE_ERRORS)
         }
     }
+}
+
+/// Returns whether `point`, which has settled by [`Growth::LongerRuns`], may have done so by luck.
+pub(super) fn may_be_lucky(point: &Point) -> bool {
+    let p99 = point.estimate(MetricId::LatencyMsP99.into());
+    p99.is_some_and(|p99| !is_narrow(p99, MAX_TRUSTED_WIDTH, 0.0))
 }
 
 /// Returns whether `point` has an incident, and a longer run would have more errors.
@@ -105,6 +114,14 @@ mod tests {
                 let point = make_point(metric, mean, factor * limit, [1.0; 2]);
                 assert_eq!(has_settled(&point, growth), expected, "{metric:?} {mean}");
             }
+        }
+    }
+
+    #[test]
+    fn a_p99_beyond_five_percent_may_have_settled_by_luck() {
+        for (half_width, expected) in [(9.9, false), (10.1, true)] {
+            let point = make_point(MetricId::LatencyMsP99, 200.0, half_width, [1.0; 2]);
+            assert_eq!(may_be_lucky(&point), expected, "{half_width}");
         }
     }
 

@@ -35,7 +35,7 @@ struct Times {
     duration_ns: Nanos,
 }
 
-/// The times that the commit fafc9ee98 gave to the points without faults, where they may differ from today's.
+/// The times that the commit fafc9ee98 gave to the points without faults, where they may differ from the current times.
 pub(super) struct EarlierTimes<'s> {
     sweep: &'s Sweep,
     /// The times by [`list_other_axes`].
