@@ -54,7 +54,7 @@ NESTED_WIDTH = 4.2
 MAX_DOTS = 50
 # In a text, this sign follows a value whose runs are too short, as on lbsim's screen.
 SHORT_SIGN = "~"
-SHORT_LABEL = "runs too short"
+SHORT_LABEL = "not settled"
 # This sign precedes a value that is censored.
 CENSORED_SIGN = ">"
 SIGNS = {CENSORED_SIGN: "the true value may be higher", SHORT_SIGN: SHORT_LABEL}

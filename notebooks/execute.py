@@ -174,13 +174,13 @@ def lacks_mark(exhibit, halved):
 
     `halved` is the same exhibit after `HALVE_SHORT_POINTS`. A table of statistics may count such points in a column `Too short`.
 
-    >>> [lacks_mark(figure, "<svg>1") for figure in ("<svg>1", "<svg>2", "<svg>2 runs too short")]
+    >>> [lacks_mark(figure, "<svg>1") for figure in ("<svg>1", "<svg>2", "<svg>2 not settled")]
     [False, True, False]
     >>> [lacks_mark(table, "| 1 ~ |\n| 3 |") for table in ("| 2 ~ |\n| 3 |", "| 2 ~ |\n| 6 |", "| Too short |\n| 6 |")]
     [False, True, False]
     """
     if exhibit.startswith("<svg"):
-        return exhibit != halved and "too short" not in exhibit
+        return exhibit != halved and "not settled" not in exhibit
     changed_rows = set(exhibit.splitlines()) - set(halved.splitlines())
     return "| Too short |" not in exhibit and any("~" not in row for row in changed_rows)
 

@@ -11,15 +11,18 @@ ROUND_TRIP_MS = 1
 
 
 class Experiment(NamedTuple):
-    """A fleet with exponential service times, and how long and how often the selftest simulates it."""
+    """A fleet with exponential service times, and how long and how often the selftest simulates it.
+
+    Without a duration and a warm-up, lbsim lengthens the runs until their answer has settled.
+    """
 
     policy: str
     servers: int
     concurrency: int
     load: float
     service_ms: int
-    duration_s: int
-    warmup_s: int
+    duration_s: int | None
+    warmup_s: int | None
     seeds: int
 
 
@@ -35,6 +38,9 @@ EXPERIMENTS = [
     Experiment("least_connections", 3, 1, load=0.9, service_ms=1000, duration_s=500, warmup_s=50, seeds=150),
     Experiment("least_connections", 3, 1, load=0.9, service_ms=1000, duration_s=2000, warmup_s=200, seeds=150),
     Experiment("least_connections", 3, 1, load=0.9, service_ms=1000, duration_s=10000, warmup_s=1000, seeds=150),
+    Experiment("random", 10, 1, load=0.7, service_ms=60, duration_s=None, warmup_s=None, seeds=100),
+    Experiment("random", 8, 4, load=0.8, service_ms=100, duration_s=None, warmup_s=None, seeds=100),
+    Experiment("least_connections", 3, 1, load=0.9, service_ms=1000, duration_s=None, warmup_s=None, seeds=100),
 ]
 
 
@@ -47,7 +53,7 @@ def tabulate_coverage():
             known = solve_small_fleet("jsq", experiment.servers, experiment.load)
 
         yield {
-            **experiment._asdict(),
+            **{name: value for name, value in experiment._asdict().items() if value is not None},
             "mean_ms": round_to_digits(known["mean_sojourn"] * experiment.service_ms + ROUND_TRIP_MS, 6),
             "p99_ms": round_to_digits(known["sojourn_p99"] * experiment.service_ms + ROUND_TRIP_MS, 6),
         }

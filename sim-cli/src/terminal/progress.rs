@@ -79,12 +79,11 @@ fn describe_progress(progress: &Progress, fraction: f64, elapsed: Duration) -> S
     let runs = progress.runs.load(Relaxed);
     let failed = progress.failed.load(Relaxed);
 
-    let mut parts = Vec::new();
+    let mut parts = vec![format!("{finished} of {runs} runs done")];
     let stage = progress.stage.load(Relaxed);
     if stage > 1 {
-        parts.push(format!("stage {stage}"));
+        parts[0] = format!("stage {stage}: {}", parts[0]);
     }
-    parts.push(format!("{finished} of {runs} runs done"));
     if failed > 0 {
         parts.push(format!("{failed} failed"));
     }

@@ -1,5 +1,8 @@
 //! The later stages of a point give the same results, however a sweep is executed or opened.
 
+use sim_core::settings::units::format_duration;
+use sim_core::util::time::SECOND;
+
 use crate::support::sandbox::{SILENT, Sandbox, assert_contains, number, run};
 
 /// At 90% load, these M/M/1 queues need longer runs. The errors of a crash then vary enough to need more runs.
@@ -68,4 +71,61 @@ fn a_default_run_reaches_the_exact_latency_and_its_times_repeat_it() {
 
     sandbox.stdout(&format!("{command} --replications 1 --log first.csv"));
     assert_eq!(sandbox.read("default.csv"), sandbox.read("first.csv"));
+}
+
+#[test]
+fn combining_shards_gives_growing_errors_one_length() {
+    let sandbox = Sandbox::with_files(&[]);
+    let command = "sweep --servers 3 --concurrency 1 --balancers 1 --heartbeat off --rate 60% --policy random \
+                   --fault crash --service-time 100ms,300ms";
+    for options in ["--out whole", "--out a --shard 0/2", "--out b --shard 1/2"] {
+        sandbox.run_quietly(&format!("{command} {options}"));
+    }
+    sandbox.run_quietly("sweep a b");
+    assert!(sandbox.results("a") == sandbox.results("whole"));
+
+    let warning = "The measurements last from";
+    let screen = |options| sandbox.lbsim(&format!("{command} --out c {options}"));
+    assert!(!format!("{:?}", screen("")).contains(warning));
+    assert_contains(&format!("{:?}", screen("--replications 1")), &[warning]);
+}
+
+#[test]
+fn lengthened_results_move_aside_for_options_that_change_their_stages() {
+    let command = format!("sweep {FLEET} --rate 50% --timeout 1s");
+    for options in ["--slo errors=1000", "--warmup 3s", "--replications 20"] {
+        let sandbox = Sandbox::with_files(&[]);
+        sandbox.run_quietly(&format!("{command} --replications 5 --out a"));
+        let lengthened = sandbox.read("a/points.csv");
+        sandbox.lbsim(&format!("sweep a {options}"));
+        assert_eq!(sandbox.read("a/previous-1/points.csv"), lengthened);
+
+        sandbox.run_quietly(&format!("{command} --out fresh {options}"));
+        assert_eq!(
+            sandbox.read("a/points.csv"),
+            sandbox.read("fresh/points.csv")
+        );
+    }
+}
+
+#[test]
+fn a_stated_cold_start_stays_in_the_measurement() {
+    let sandbox = Sandbox::with_files(&[]);
+    let cold = "--set servers.0.cold_start.factor=5 --set servers.0.cold_start.decay=20s \
+                --set servers.0.cold_start.initial=cold";
+    let (code, ..) = sandbox.lbsim(&format!("run {FLEET} --rate 60% {cold} --slo p99=2s"));
+    assert_eq!(code, 1);
+}
+
+#[test]
+fn the_advice_on_an_unclear_verdict_keeps_the_length_of_the_runs() {
+    let sandbox = Sandbox::with_files(&[]);
+    sandbox.run_quietly(&format!("sweep {FLEET} --rate 50% --out a"));
+    let point = &sandbox.table("a/points.csv")[0];
+    let (p99_ms, duration_s) = (number(point, "latency_ms_p99"), number(point, "duration_s"));
+
+    let output = sandbox.lbsim(&format!("run {FLEET} --rate 50% --slo p99={p99_ms:.0}ms"));
+    let length = format_duration(duration_s as u64 * SECOND);
+    let advice = format!("--replications 20 --duration {length} --warmup");
+    assert_contains(&format!("{}{}", output.1, output.2), &[&advice]);
 }

@@ -12,7 +12,6 @@
 //! `engine/lead_in.rs` converts its output back.
 
 use std::borrow::Cow;
-use std::iter::zip;
 
 use super::Scenario;
 use crate::settings::prelude::*;
@@ -46,18 +45,25 @@ impl Scenario {
         let items = |key| root.get(key).map_or(&[][..], |list| list.items());
         let states_times = root.has("warmup") || items("faults").iter().any(|it| it.has("at"));
 
-        let mut starts_unprepared = !self.health.discovery.starts_configured;
-        for (group, table) in zip(&self.servers, items("servers")) {
-            let behavior = &group.behavior;
-            starts_unprepared |= behavior.cold_start.is_some_and(|it| it.starts_cold);
-            starts_unprepared |= table.has("cache.initial")
-                && behavior.cache.as_ref().is_some_and(|it| !it.starts_warm);
-        }
+        let starts_unprepared = self.starts_unprepared(|key| root.has(key));
 
         // Systems do not run in the lead-in, so a fleet that they resize would be left without its controller.
         !self.faults.is_empty()
             && self.has_constant_traffic()
             && !(states_times || starts_unprepared || self.accepts_faults)
+    }
+
+    /// Returns whether the user asks for a cold or empty start, which the results must then include. `states` says
+    /// whether the user has set a key.
+    pub fn starts_unprepared(&self, states: impl Fn(&str) -> bool) -> bool {
+        let mut is_unprepared = !self.health.discovery.starts_configured;
+        for (index, group) in self.servers.iter().enumerate() {
+            let behavior = &group.behavior;
+            is_unprepared |= behavior.cold_start.is_some_and(|it| it.starts_cold);
+            is_unprepared |= behavior.cache.as_ref().is_some_and(|it| !it.starts_warm)
+                && states(&format!("servers.{index}.cache.initial"));
+        }
+        is_unprepared
     }
 
     /// Returns `lead_in`, rounded up to the quantum. That is time 0 of the scenario on the engine's clock.

@@ -46,8 +46,8 @@ impl Scenario {
         stated: StatedWithDuration,
     ) -> Option<Self> {
         let mut longer = Self {
-            warmup_ns,
             duration_ns,
+            warmup_ns,
             ..self.clone()
         };
         if !stated.sample_interval {

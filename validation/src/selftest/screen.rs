@@ -42,16 +42,18 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
     let mut table = Table::new(header).numbers(1..4);
     for coverage in fleets {
         let fleet = &coverage.fleet;
+        let times = match fleet.duration_s.zip(fleet.warmup_s) {
+            Some((duration_s, warmup_s)) => format!("{duration_s} s, warm-up {warmup_s} s"),
+            None => "default times".to_owned(),
+        };
         let title = format!(
-            "{} {}, {} x {} workers, {} ms, {} load, {} s, warm-up {} s",
+            "{} {}, {} x {} workers, {} ms, {} load, {times}",
             outcome(coverage.passes()),
             fleet.policy,
             fleet.servers,
             fleet.concurrency,
             fleet.service_ms,
             percentage(fleet.load),
-            fleet.duration_s,
-            fleet.warmup_s
         );
         table.push_line(&title);
 
@@ -68,7 +70,7 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
     }
 
     let legend = "COVERED is the share of seeds whose 95% interval contains the exact latency.\n\
-                  MARKED is the share whose runs are marked as too short.";
+                  MARKED is the share that is marked as not settled.";
     format!("{table}{}\n\n", style::dim(legend))
 }
 

@@ -1,11 +1,11 @@
 //! Measures how often lbsim's 95% confidence intervals contain the exact latency.
 //!
 //! Each row of `validation/theory/computed/coverage.csv` is run as a user would run it, once per seed. A result is
-//! **right** if its interval contains the exact value, or if its runs are marked as too short.
+//! **right** if its interval contains the exact value, or if it is marked as not settled.
 
 use lbsim_runner::execute::Executor;
-use lbsim_runner::results::simulate;
-use lbsim_runner::study::Study;
+use lbsim_runner::study::load::Loader;
+use lbsim_runner::sweep::{Inputs, Sweep};
 use rayon::prelude::*;
 use serde::{Deserialize, Serialize};
 use sim_core::metrics::MetricId;
@@ -38,10 +38,10 @@ pub struct SolvedFleet {
     pub load: f64,
     /// The mean service time.
     pub service_ms: u32,
-    /// The length of a run.
-    pub duration_s: u32,
-    /// The part of a run that is not measured.
-    pub warmup_s: u32,
+    /// The length of a run, or `None` if the runs go on until their answer has settled.
+    pub duration_s: Option<u32>,
+    /// The part of a run that is not measured, or `None` for the default.
+    pub warmup_s: Option<u32>,
     /// The number of independent experiments.
     pub seeds: u32,
     mean_ms: f64,
@@ -55,7 +55,7 @@ pub struct Coverage {
     pub fleet: SolvedFleet,
     /// The share of intervals that contain the exact value.
     pub covered: [f64; 2],
-    /// The share of results that are marked as too short.
+    /// The share of results that are marked as not settled.
     pub marked: f64,
     /// The share of results that are covered or marked.
     pub right: [f64; 2],
@@ -68,7 +68,11 @@ pub fn fleets(quick: bool) -> Vec<SolvedFleet> {
     let mut fleets: Vec<SolvedFleet> = rows.map(|row| row.expect("a whole row")).collect();
     if quick {
         fleets.retain(|fleet| {
-            fleet.servers * fleet.concurrency * fleet.duration_s * 1_000 / fleet.service_ms < 5_000
+            let per_s = fleet.servers * fleet.concurrency * 1_000;
+            let requests = fleet
+                .duration_s
+                .map(|duration_s| per_s * duration_s / fleet.service_ms);
+            requests.is_some_and(|requests| requests < 5_000)
         });
         for fleet in &mut fleets {
             fleet.seeds = 30;
@@ -101,13 +105,13 @@ impl SolvedFleet {
 
     /// Simulates the fleet with `seed`, and checks its intervals against the exact latency.
     fn run(&self, seed: u64) -> IntervalCheck {
-        let no_files = |_: &_| Err(String::new());
-        let mut study = Study::parse(&self.scenario_text(), &[], &no_files).expect("a valid row");
-        for scenario in study.scenarios_mut() {
-            scenario.seed = seed;
-        }
-
-        let results = simulate(study, &Executor::new(Some(1)))
+        let inputs = Inputs {
+            scenario: format!("seed = {seed}\n{}", self.scenario_text()),
+            ..Inputs::default()
+        };
+        let sweep = Sweep::new(inputs, Loader::default()).expect("a valid row");
+        let results = sweep
+            .simulate(&Executor::new(Some(1)))
             .expect("no trace")
             .expect("nothing stops it");
         let point = &results.points[0];
@@ -122,7 +126,7 @@ impl SolvedFleet {
                 interval_contains(MetricId::LatencyMsMean, self.mean_ms),
                 interval_contains(MetricId::LatencyMsP99, self.p99_ms),
             ],
-            is_marked: point.too_short(),
+            is_marked: point.is_unsettled(),
         }
     }
 
@@ -133,16 +137,18 @@ impl SolvedFleet {
             servers,
             concurrency,
             service_ms,
-            duration_s,
-            warmup_s,
             ..
         } = self;
         let load_percent = 100.0 * self.load;
 
+        let mut times = String::new();
+        if let Some((duration_s, warmup_s)) = self.duration_s.zip(self.warmup_s) {
+            times = format!("duration = '{duration_s}s'\nwarmup = '{warmup_s}s'");
+        }
+
         format!(
             "name = 'coverage'
-            duration = '{duration_s}s'
-            warmup = '{warmup_s}s'
+            {times}
             policy = '{policy}'
             heartbeat = 'off'
             workload.arrivals.poisson.rate = '{load_percent:.0}%'

@@ -203,7 +203,7 @@ fn format_errors(score: &Score, is_count: bool) -> String {
 
 /// Returns the rows below the table of the experiments, which define "slow" and account for the
 /// experiments that the table omits.
-pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
+pub fn list_facts(explanation: &Explanation, report: &Report, layout: Layout) -> Facts {
     let trials = &explanation.trials;
     let mut facts = Facts::new();
     if trials.iter().all(|trial| trial.effect != Effect::Helps) {
@@ -218,6 +218,17 @@ pub fn list_facts(explanation: &Explanation, layout: Layout) -> Facts {
     let definition =
         format!("a latency over {threshold}. The table covers the whole run after the warm-up.");
     facts.push("Slow means", definition);
+
+    let row = &report.rows[explanation.point];
+    if row.has_later_stage() {
+        let (runs, length) = (
+            row.study.replications,
+            number::duration(row.first_duration_ns),
+        );
+        let text =
+            format!("{runs}, lasting {length} each, so the values can differ from those above.");
+        facts.push("Runs", text);
+    }
 
     let long_waits = trials
         .iter()

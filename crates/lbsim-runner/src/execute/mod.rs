@@ -87,9 +87,11 @@ impl Executor {
             return Ok(());
         };
 
-        let jobs = plan.specs.iter().map(|spec| spec.job);
-        let bytes_per_replication: u64 = jobs.map(|job| job.retained_bytes).sum();
-        let bytes = bytes_per_replication.saturating_mul(plan.replications.into());
+        let mut bytes = 0_u64;
+        for (number, spec) in (0..).zip(plan.all_specs()) {
+            let runs = plan.count_runs_of(number).into();
+            bytes = bytes.saturating_add(spec.job.retained_bytes.saturating_mul(runs));
+        }
         if bytes <= self.memory_bytes {
             return Ok(());
         }

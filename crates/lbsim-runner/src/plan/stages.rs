@@ -130,16 +130,20 @@ impl Plan {
     /// Returns whether longer runs of `point` would answer the same question.
     pub(crate) fn can_lengthen(&self, point: &PlannedPoint) -> bool {
         let scenario = point.scenario();
-        let mut bounds = point.study.slo.bounds().iter().chain(&point.study.expect);
-        // A count grows with the length of a run.
-        let limits_count = bounds.any(|bound| bound.metric.is_count() && !bound.is_off());
-
         self.needs.settles
             && self.replications > 1
             && !point.states("duration")
             && scenario.can_run_longer()
             && !scenario.is_at_capacity()
-            && !limits_count
+            && !scenario.starts_unprepared(|key| point.states(key))
+            && !point.study.limits_count()
+    }
+
+    /// Returns whether a point with an incident has longer runs than at first. That happens only after all points
+    /// have settled.
+    pub(crate) fn has_lengthened_incident(&self) -> bool {
+        let mut scenarios = self.later.specs.iter().map(|spec| &spec.scenario);
+        scenarios.any(|scenario| scenario.incident().is_some())
     }
 
     /// Returns the first stage of each point.

@@ -72,10 +72,9 @@ impl Sweep {
     /// # Errors
     /// Fails like [`Executor::run_all`].
     pub fn simulate(&self, executor: &Executor) -> Result<Option<Results>, ExecuteError> {
-        executor.check_details_fit(&self.plan)?;
-
         let mut sweep = self.clone();
         let runs = run_stages(&mut sweep.plan, Shard::ALL, |plan, next| {
+            executor.check_details_fit(plan)?;
             executor.progress.stage.store(next.stage, Relaxed);
             let runs = executor.run(plan, next.ids, |_, _| Ok(()));
             runs.map_err(Some)?.ok_or(None)

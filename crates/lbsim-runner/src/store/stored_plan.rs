@@ -4,6 +4,7 @@
 //! therefore stored with all its keys, and with the ID under which the journals have its runs.
 
 use std::collections::BTreeMap;
+use std::iter::zip;
 use std::sync::Arc;
 
 use rayon::prelude::*;
@@ -39,6 +40,9 @@ pub(super) struct StoredPlan {
     log_checks: Vec<StoredPoint>,
     /// The distinct lists of [`SettingsAudit::settings`], by their digests.
     settings: BTreeMap<String, Vec<Setting>>,
+    /// Whether a point [limits a count](Study::limits_count). Only a new plan knows this.
+    #[serde(skip)]
+    limits_count: bool,
 }
 
 /// A [`Scenario`]. Its fields without a key are stored beside its text.
@@ -131,6 +135,7 @@ impl StoredPlan {
             points,
             log_checks,
             settings,
+            limits_count: plan.points.iter().any(|point| point.study.limits_count()),
         }
     }
 
@@ -169,11 +174,7 @@ impl StoredPlan {
     /// Returns whether the results of `other` will have all that these results have: each point, with all its runs
     /// and time series. A point also counts as kept if it is only measured against other limits.
     pub fn is_part_of(&self, other: &Self) -> bool {
-        // `other` has only its first stage so far. It repeats the later stages unless it states what they would change.
-        let keys = ["duration", "replications"];
-        let repeats_stages = keys
-            .iter()
-            .all(|key| self.states(key) || !other.states(key));
+        let repeats_stages = other.repeats_stages_of(self);
 
         let mut counts_by_digest = BTreeMap::new();
         let mut others_by_text = BTreeMap::new();
@@ -194,6 +195,18 @@ impl StoredPlan {
             }
         }
         self.keep == Keep::Metrics || other.keep != Keep::Metrics
+    }
+
+    /// Returns whether this plan, which has only its first stage so far, will get the same later stages as `earlier`.
+    fn repeats_stages_of(&self, earlier: &Self) -> bool {
+        let is_newly_stated = |key| self.states(key) && !earlier.states(key);
+        let first_runs = |plan: &Self| Some(plan.shown_stages(true).next()?.0.replications);
+        let mut stages = zip(earlier.shown_stages(true), earlier.shown_stages(false));
+        let was_lengthened = stages.any(|((first, _), (last, _))| first.id != last.id);
+
+        let keys = ["duration", "warmup", "replications"];
+        first_runs(self) == first_runs(earlier)
+            && !(keys.into_iter().any(is_newly_stated) || self.limits_count && was_lengthened)
     }
 
     /// Returns whether the user has set the top-level `key` for any point.

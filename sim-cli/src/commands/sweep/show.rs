@@ -22,7 +22,7 @@ use crate::terminal::print_status;
 pub enum Outcome {
     /// The command is done.
     Shown,
-    /// `--slo` changes how an incident is measured, so nothing was shown.
+    /// The results need further runs, so nothing was shown.
     NeedsRuns,
 }
 
@@ -34,8 +34,10 @@ pub enum Outcome {
 pub fn show(args: &SharedArgs, custom: &[CustomPolicy]) -> Result<Outcome, CliError> {
     let directory = &args.files[0];
     let directories: Vec<&Path> = args.files.iter().map(PathBuf::as_path).collect();
-    let saved =
-        store::read(&directories, custom, || announce_wait(directory)).map_err(store_error)?;
+    let saved = match store::read(&directories, custom, || announce_wait(directory)) {
+        Err(StoreError::NeedsCommonLength) => return Ok(Outcome::NeedsRuns),
+        saved => saved.map_err(store_error)?,
+    };
 
     let mut results = saved.results.clone();
     let is_changed = apply_options(args, &mut results)?;
@@ -44,12 +46,11 @@ pub fn show(args: &SharedArgs, custom: &[CustomPolicy]) -> Result<Outcome, CliEr
         if build.is_current() {
             return Ok(Outcome::NeedsRuns);
         }
-        let error =
-            UserError::new("--slo changes how an incident is measured, so it needs new runs")
-                .with_note(build.contrast_with_current())
-                .with_help(
-                    "to simulate all points again with this build, add --out with a new directory",
-                );
+        let error = UserError::new("--slo changes what the runs measure, so it needs new runs")
+            .with_note(build.contrast_with_current())
+            .with_help(
+                "to simulate all points again with this build, add --out with a new directory",
+            );
         return Err(error.into());
     }
 
@@ -156,12 +157,14 @@ fn apply_options(args: &SharedArgs, results: &mut Results) -> Result<bool, CliEr
     Ok(is_changed)
 }
 
-/// Returns whether the SLO of `results` has other limits than those against which an incident was measured.
+/// Returns whether the SLO of `results` has other limits than those against which an incident was measured, or limits a
+/// count in runs that were lengthened.
 fn needs_new_runs(results: &Results) -> bool {
     results.points.iter().any(|point| {
         let (study, scenario) = (&point.study, &point.scenario);
         let has_same_limits = study.limits_to_measure(scenario) == scenario.measured_limits
             && study.has_default_p99_limit() == scenario.has_default_p99_limit;
-        !has_same_limits && point.incident().is_some()
+        let is_lengthened = scenario.duration_ns != point.first_scenario.duration_ns;
+        !has_same_limits && point.incident().is_some() || is_lengthened && study.limits_count()
     })
 }
