@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// The source code that determines the result of a run and the stages of a point, relative to this package.
-const ENGINE_SOURCES: [&str; 5] = [
+const ENGINE_SOURCES: [&str; 6] = [
     "../../sim-core/src",
     "../lbsim-adaptive/src/selector",
     "../lbsim-trace/src",
     "src/plan",
+    "src/results/settling",
     "src/settle",
 ];
 /// The names of the files and directories in them that only tests use, without an extension.

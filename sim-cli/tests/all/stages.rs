@@ -129,3 +129,18 @@ fn the_advice_on_an_unclear_verdict_keeps_the_length_of_the_runs() {
     let advice = format!("--replications 20 --duration {length} --warmup");
     assert_contains(&format!("{}{}", output.1, output.2), &[&advice]);
 }
+
+/// The crash raises the load of the other servers from 84% to 96%.
+#[test]
+fn a_fleet_that_is_nearly_full_after_a_fault_runs_longer() {
+    let sandbox = Sandbox::with_files(&[]);
+    let fleet = "--servers 8 --concurrency 4 --service-time 200ms --rate 84% --policy round_robin --fault crash";
+    let [fixed, open] = ["--replications 5", ""].map(|options| {
+        sandbox.run_quietly(&format!("sweep {fleet} {options} --out a"));
+        sandbox.table("a/points.csv").remove(0)
+    });
+
+    assert_eq!(fixed["too_short"], "true");
+    assert!(number(&open, "duration_s") >= 4.0 * number(&fixed, "duration_s"));
+    assert_eq!(open["warmup_s"], fixed["warmup_s"]);
+}

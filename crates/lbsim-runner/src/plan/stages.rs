@@ -76,6 +76,8 @@ pub enum Settling {
 /// The stages of a plan after the first.
 #[derive(Clone, Debug, Default)]
 pub struct LaterStages {
+    /// Whether points were lengthened to match others, which happens only after all points have settled.
+    pub(crate) is_equalized: bool,
     /// The scenarios that no first stage has. Their numbers follow those of [`Plan::specs`].
     specs: Vec<RunSpec>,
     /// The number of every scenario of the plan, by its ID. Empty until the first stage is added.
@@ -137,13 +139,6 @@ impl Plan {
             && !scenario.is_at_capacity()
             && !scenario.starts_unprepared(|key| point.states(key))
             && !point.study.limits_count()
-    }
-
-    /// Returns whether a point with an incident has longer runs than at first. That happens only after all points
-    /// have settled.
-    pub(crate) fn has_lengthened_incident(&self) -> bool {
-        let mut scenarios = self.later.specs.iter().map(|spec| &spec.scenario);
-        scenarios.any(|scenario| scenario.incident().is_some())
     }
 
     /// Returns the first stage of each point.

@@ -1,13 +1,12 @@
 //! Runs a plan in [stages](crate::plan::Stage) until the answer of each point has settled.
 //!
 //! Without an incident, the next stage is four times as long, and discards the length of the previous stage as its
-//! warm-up. With an incident, it has twice as many runs. One budget of estimated work bounds all later stages of a
-//! point.
+//! warm-up. With an incident, it has twice as many runs, and then gets longer if the queues need more time. One budget
+//! of estimated work bounds all later stages of a point.
 //!
 //! No decision reads a clock, and a point's stages depend only on its own runs. Results are therefore the same on any
 //! machine, and a study can grow. The one exception is [`equalize_lengths`].
 
-mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -15,11 +14,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 use sim_core::config::Scenario;
+use sim_core::metrics::MetricId;
 use sim_core::util::time::{Nanos, SECOND};
 
 use crate::execute::{ExecuteError, Executor, Runs};
 use crate::plan::{Growth, Job, Plan, PlannedPoint, RunId, Settling, Shard, Stage, StageSize};
-use crate::results::{Point, Results};
+use crate::results::{Point, Results, settling};
 use crate::sweep::Sweep;
 
 /// The estimated CPU time of all later stages of one point.
@@ -93,6 +93,7 @@ fn plan_next_runs(plan: &mut Plan, runs: &Runs) -> Vec<RunId> {
         let mut added = grow_unsettled_points(plan, runs);
         if added.is_empty() {
             added = equalize_lengths(plan, runs);
+            plan.later.is_equalized |= !added.is_empty();
         }
 
         // Another point may already have simulated the new stages.
@@ -117,10 +118,15 @@ fn grow_unsettled_points(plan: &mut Plan, runs: &Runs) -> Vec<Stage> {
             continue;
         };
 
-        let has_settled = rules::has_settled(&point, growth);
+        let has_settled = settling::has_settled(&point, growth);
         let mut budget_ns = find_remaining_budget_ns(plan, index, first);
+        if has_settled && let Some(size) = find_longer_recovery(plan, index, &point, budget_ns) {
+            added.extend(plan.add_stage(index, first, size));
+            continue;
+        }
+
         if has_settled {
-            let is_in_doubt = growth == Growth::LongerRuns && rules::may_be_lucky(&point);
+            let is_in_doubt = growth == Growth::LongerRuns && settling::may_be_lucky(&point);
             budget_ns = budget_ns.min(if is_in_doubt { NEGLIGIBLE_COST_NS } else { 0 });
         }
         if budget_ns > 0
@@ -174,6 +180,25 @@ fn find_next_size(
     }
 }
 
+/// Returns the size of a longer stage if `point`, which is at `index`, has recovered from an incident too recently for
+/// its queues to have settled. More runs would not help with that.
+fn find_longer_recovery(
+    plan: &Plan,
+    index: usize,
+    point: &Point,
+    budget_ns: u64,
+) -> Option<StageSize> {
+    let planned = &plan.points[index];
+    let mut size = StageSize::new(&point.scenario, point.runs.len() as u32);
+    size.duration_ns = size.duration_ns.saturating_mul(LENGTH_FACTOR);
+
+    let needs_time = point.incident().is_some()
+        && plan.can_lengthen(planned)
+        && point.too_short()
+        && !settling::has_steady_latency(point, MetricId::AfterwardLatencyMsP99);
+    (needs_time && fits_budget(planned, size, budget_ns)).then_some(size)
+}
+
 /// Returns whether all runs of a stage of `planned` with this `size` take at most `budget_ns`.
 fn fits_budget(planned: &PlannedPoint, size: StageSize, budget_ns: u64) -> bool {
     let scenario = planned.resize(size);
@@ -219,7 +244,7 @@ fn equalize_lengths(plan: &mut Plan, runs: &Runs) -> Vec<Stage> {
     for (index, (first, last)) in plan.first_stages().into_iter().zip(last_stages).enumerate() {
         if plan.can_lengthen(&plan.points[index])
             && let Some(point) = collect_if_complete(plan, index, last, runs)
-            && rules::has_growing_errors(&point)
+            && settling::has_growing_errors(&point)
         {
             let size = StageSize::new(&point.scenario, last.replications);
             growing.push((index, first, size, measure_time_since_fault_ns(&point)));

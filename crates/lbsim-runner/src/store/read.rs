@@ -96,7 +96,7 @@ pub fn read(
         runs
     };
     let missing = plan.run_count() - runs.finished.len() as u64;
-    if missing > 0 && manifest.is_shard && plan.has_lengthened_incident() {
+    if missing > 0 && manifest.is_shard && plan.later.is_equalized {
         return Err(StoreError::NeedsCommonLength);
     } else if missing > 0 {
         return Err(refuse_missing_runs(directory, &manifests, missing, &plan));
