@@ -570,7 +570,7 @@ def boxes(data, value, by, axis):
         base.mark_bar(size=11).encode(x=axis.encode(alt.X, "q1"), x2="q3:Q", color=color),
         base.mark_tick(color="black", size=16, thickness=1.5, opacity=1).encode(x=axis.encode(alt.X, "median")),
     ).properties(width=FIGURE_SIZE[0], height=ROW_HEIGHT * len(rows))
-    return with_note(chart, f"{data['too_short'].sum()} of the {len(data):,} runs are too short for their load.")
+    return with_note(chart, f"{data['too_short'].sum()} of the {len(data):,} runs have not settled.")
 
 
 def beside(*figures):
