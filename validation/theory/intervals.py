@@ -13,7 +13,7 @@ ROUND_TRIP_MS = 1
 class Experiment(NamedTuple):
     """A fleet with exponential service times, and how long and how often the selftest simulates it.
 
-    Without a duration and a warm-up, lbsim lengthens the runs until their answer has settled.
+    Without a duration and a warm-up, lbsim lengthens the runs until their result has settled.
     """
 
     policy: str

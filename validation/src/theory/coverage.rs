@@ -38,7 +38,7 @@ pub struct SolvedFleet {
     pub load: f64,
     /// The mean service time.
     pub service_ms: u32,
-    /// The length of a run, or `None` if the runs go on until their answer has settled.
+    /// The length of a run, or `None` if the runs go on until their result has settled.
     pub duration_s: Option<u32>,
     /// The part of a run that is not measured, or `None` for the default.
     pub warmup_s: Option<u32>,

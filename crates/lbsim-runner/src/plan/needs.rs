@@ -18,7 +18,7 @@ pub struct Needs {
     /// Whether the client reads the downtime or the SLO verdict. For these, a run with a fault may
     /// first be simulated without the fault; see [`Scenario::needs_baseline`].
     pub measures_downtime: bool,
-    /// Whether a point gets further stages until its answer has settled.
+    /// Whether a point gets further stages until its result has settled.
     pub settles: bool,
     /// What happens to the other runs if one fails.
     pub on_failure: OnFailure,

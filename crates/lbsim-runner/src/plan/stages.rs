@@ -1,4 +1,4 @@
-//! The stages of a point. The **first stage** has the times and the runs of the point's settings. If its answer has not
+//! The stages of a point. The **first stage** has the times and the runs of the point's settings. If its result has not
 //! settled, [`crate::settle`] adds stages with longer runs or with more runs.
 
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ impl StageSize {
     }
 }
 
-/// How a point gets a more precise answer.
+/// How a point gets a more precise result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Growth {
     /// The runs become longer, because the point has no incident.
@@ -67,9 +67,9 @@ pub enum Settling {
     /// The settings decide the times and the number of the runs.
     #[default]
     Fixed,
-    /// The answer has settled.
+    /// The result has settled.
     Settled,
-    /// The answer has not settled, but another stage would exceed the budget.
+    /// The result has not settled, but another stage would exceed the budget.
     OutOfBudget,
 }
 
@@ -120,7 +120,7 @@ impl PlannedPoint {
 }
 
 impl Plan {
-    /// Returns how `point` can get a more precise answer, or `None` if its first stage is the question.
+    /// Returns how `point` can get a more precise result, or `None` if its first stage is the question.
     pub fn find_growth(&self, point: &PlannedPoint) -> Option<Growth> {
         if point.scenario().incident().is_some() {
             let is_open = self.needs.settles && !point.states("replications");
@@ -129,7 +129,7 @@ impl Plan {
         self.can_lengthen(point).then_some(Growth::LongerRuns)
     }
 
-    /// Returns whether longer runs of `point` would answer the same question.
+    /// Returns whether longer runs of `point` would measure the same thing.
     pub(crate) fn can_lengthen(&self, point: &PlannedPoint) -> bool {
         let scenario = point.scenario();
         self.needs.settles

@@ -1,4 +1,4 @@
-//! Runs a plan in [stages](crate::plan::Stage) until the answer of each point has settled.
+//! Runs a plan in [stages](crate::plan::Stage) until the result of each point has settled.
 //!
 //! Without an incident, the next stage is four times as long, and discards the length of the previous stage as its
 //! warm-up. With an incident, it has twice as many runs, and then gets longer if the queues need more time. One budget

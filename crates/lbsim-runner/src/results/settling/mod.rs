@@ -1,4 +1,4 @@
-//! Decides whether the answer of a point has settled.
+//! Decides whether the result of a point has settled.
 
 #[cfg(test)]
 mod tests;
