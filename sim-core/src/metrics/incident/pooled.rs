@@ -14,34 +14,66 @@ use super::result::IncidentResult;
 use crate::config::Scenario;
 use crate::util::time::Nanos;
 
-/// The requests of one run in each step of its incident. The steps that touch an outage of the run count as empty.
+/// The requests of one run in each step of its incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepCounts {
     /// The requests of each step.
     requests: Vec<u32>,
     /// For each limit, the steps that have bad requests: the index of the step, its bad requests, and those of the baseline.
     bad: Vec<Vec<[u32; 3]>>,
+    /// The outages that the run has found alone. `None` if an earlier release has stored their steps as empty.
+    #[serde(default)]
+    own_outages_ns: Option<Vec<Range<Nanos>>>,
+}
+
+/// The requests that arrived in one step of an incident.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StepRequests {
+    /// The time of the step.
+    pub time_ns: Range<Nanos>,
+    /// Whether a scheduled change happens at its start.
+    pub follows_change: bool,
+    /// The number of its requests.
+    pub count: u64,
+    /// Those that are bad for one limit.
+    pub bad: u64,
 }
 
 impl StepCounts {
-    /// Keeps the counts of the steps of each limit, except for the time of `outages_ns`.
+    /// Keeps the counts of the steps of each limit, in which the run has found `outages_ns`.
     pub(super) fn new(steps_by_limit: &[Vec<Step>], outages_ns: &[Range<Nanos>]) -> Self {
-        let is_kept = |step: &Step| {
-            let mut outages_ns = outages_ns.iter();
-            !outages_ns.any(|outage| outage.start < step.end_ns && step.start_ns <= outage.end)
+        let mut counts = Self {
+            own_outages_ns: Some(outages_ns.to_vec()),
+            ..Self::default()
         };
-
-        let mut counts = Self::default();
         for steps in steps_by_limit {
             let mut bad = Vec::new();
-            counts.requests = vec![0; steps.len()];
-            for (index, step) in steps.iter().enumerate().filter(|(_, step)| is_kept(step)) {
-                counts.requests[index] = step.requests as u32;
+            for (index, step) in steps.iter().enumerate() {
                 if step.bad.count + step.baseline_bad > 0 {
                     bad.push([index as u64, step.bad.count, step.baseline_bad].map(|n| n as u32));
                 }
             }
+            counts.requests = steps.iter().map(|step| step.requests as u32).collect();
             counts.bad.push(bad);
+        }
+        counts
+    }
+
+    /// Returns the counts in which each of the `steps` that touches an outage of the run is empty.
+    fn without_own_outages(&self, steps: &[Step]) -> Self {
+        let is_kept = |step: &Step| {
+            let mut outages_ns = self.own_outages_ns.iter().flatten();
+            !outages_ns.any(|outage| outage.start < step.end_ns && step.start_ns <= outage.end)
+        };
+
+        let mut counts = self.clone();
+        for (requests, step) in counts.requests.iter_mut().zip(steps) {
+            if !is_kept(step) {
+                *requests = 0;
+            }
+        }
+        for bad in &mut counts.bad {
+            bad.retain(|[index, ..]| steps.get(*index as usize).is_some_and(is_kept));
         }
         counts
     }
@@ -73,14 +105,8 @@ pub fn find_pooled_outages_ns(
     let [first, _, ..] = incidents else {
         return Vec::new();
     };
-    let Some(incident) = scenario.incident() else {
-        return Vec::new();
-    };
 
-    let mut empty_steps = Vec::new();
-    for step_ns in spans(&step_bounds_of(&incident)) {
-        empty_steps.push(Step::empty(&incident, &step_ns));
-    }
+    let empty_steps = list_empty_steps(scenario);
     // The runs of an earlier release have no steps.
     let mut runs: Vec<&StepCounts> = incidents.iter().map(|it| &it.steps).collect();
     runs.retain(|run| run.requests.len() == empty_steps.len());
@@ -94,6 +120,16 @@ pub fn find_pooled_outages_ns(
     unite(outages_ns, Nanos::MAX)
 }
 
+/// Returns the steps of the incident of `scenario`, without any requests.
+fn list_empty_steps(scenario: &Scenario) -> Vec<Step> {
+    let Some(incident) = scenario.incident() else {
+        return Vec::new();
+    };
+    spans(&step_bounds_of(&incident))
+        .map(|step_ns| Step::empty(&incident, &step_ns))
+        .collect()
+}
+
 /// Adds the counts of `runs` to the empty `steps`, and returns the outages of one limit.
 fn find_for_limit(
     runs: &[&StepCounts],
@@ -101,7 +137,11 @@ fn find_for_limit(
     limit: usize,
     budget: f64,
 ) -> Vec<Range<Nanos>> {
-    for run in runs {
+    let runs: Vec<StepCounts> = runs
+        .iter()
+        .map(|run| run.without_own_outages(&steps))
+        .collect();
+    for run in &runs {
         for (step, &requests) in steps.iter_mut().zip(&run.requests) {
             step.requests += u64::from(requests);
         }
@@ -132,6 +172,30 @@ impl IncidentResult {
     /// Adds `outages_ns` to the outages of this run.
     pub fn add_outages(&mut self, outages_ns: &[Range<Nanos>]) {
         self.outages_ns = unite([&self.outages_ns, outages_ns].concat(), Nanos::MAX);
+    }
+
+    /// Returns the steps in which this run of `scenario` has found its outages, with the requests that are bad for
+    /// the limit at the index `limit`. Returns `None` if the run has not stored them all.
+    pub fn list_steps(&self, scenario: &Scenario, limit: usize) -> Option<Vec<StepRequests>> {
+        let counts = &self.steps;
+        let empty_steps = list_empty_steps(scenario);
+        if counts.own_outages_ns.is_none() || counts.requests.len() != empty_steps.len() {
+            return None;
+        }
+
+        let mut steps = Vec::new();
+        for (step, &requests) in empty_steps.iter().zip(&counts.requests) {
+            steps.push(StepRequests {
+                time_ns: step.start_ns..step.end_ns,
+                follows_change: step.follows_change,
+                count: requests.into(),
+                bad: 0,
+            });
+        }
+        for &[index, bad, _] in counts.bad.get(limit)? {
+            steps.get_mut(index as usize)?.bad = bad.into();
+        }
+        Some(steps)
     }
 }
 

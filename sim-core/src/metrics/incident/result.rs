@@ -25,7 +25,7 @@ pub struct IncidentResult {
     /// The time spans in which the arriving requests violate any limit. They are ascending, do not
     /// overlap, and end within the measurement window.
     pub outages_ns: Vec<Range<Nanos>>,
-    /// The counts in which several runs together can show further outages.
+    /// The counts in which the outages were found, and in which several runs together can show further outages.
     #[serde(default)]
     pub steps: StepCounts,
     /// Whether all closed-loop clients wait from the last change to the end. They then send no
