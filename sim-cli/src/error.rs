@@ -55,7 +55,7 @@ impl CliError {
     pub fn new(code: u8, error: impl Into<UserError>) -> Self {
         let error = error.into();
         let message = error.to_string();
-        let label = style::fail("error") + ": ";
+        let label = style::fail("error").to_terminal() + ": ";
         let text = match message.trim_end().split_once('\n') {
             Some((problem, details)) => wrap_after(&label, problem) + &wrap(details),
             None => wrap_after(&label, &message),

@@ -111,7 +111,7 @@ pub fn search_results<T: Listed>(matches: Matches<T>, word: &str) -> String {
     {
         sections.push(details);
         if !similar.is_empty() {
-            let heading = style::heading("See also");
+            let heading = style::heading("See also").to_terminal();
             sections.push(format!("{heading}\n{}", T::matches(similar)));
         }
     } else if !named.is_empty() {
@@ -335,7 +335,7 @@ fn merge_parameter(keys: &[Key]) -> Key {
 
 /// Formats a key: its name and default, then its description, then its values.
 fn key_entry(key: &Key) -> String {
-    let name = style::heading(key.header().as_deref().unwrap_or(key.path));
+    let name = style::heading(key.header().as_deref().unwrap_or(key.path)).to_terminal();
     let default = match key.default {
         _ if key.required => "(required)".to_owned(),
         Some(default) => format!("(default: {default})"),
@@ -435,16 +435,17 @@ impl Listed for Policy {
 
         let mut sections = vec![facts.to_string()];
         if let Some(paper) = self.paper {
-            let heading = style::heading(Paper::DEVIATIONS_HEADING);
+            let heading = style::heading(Paper::DEVIATIONS_HEADING).to_terminal();
             let items = paper.deviations.iter().map(|text| wrap_after("  - ", text));
             sections.push(format!("{heading}\n{}", items.collect::<String>()));
         }
         if !self.parameters.is_empty() {
-            let heading = style::heading(format!("Parameters in [policy.{}]", self.name));
+            let heading =
+                style::heading(format!("Parameters in [policy.{}]", self.name)).to_terminal();
             sections.push(format!("{heading}\n\n{}", Key::matches(&self.parameters)));
         }
         for settings in self.settings.chunk_by(|a, b| a.applies == b.applies) {
-            let heading = style::heading(settings[0].applies.heading());
+            let heading = style::heading(settings[0].applies.heading()).to_terminal();
             let lines: String = settings.iter().map(setting_entry).collect();
             sections.push(format!("{heading}\n{lines}"));
         }
@@ -462,7 +463,7 @@ fn setting_entry(setting: &ProxySetting) -> String {
     };
     let assignment = format!("{} = {}{since}", setting.key, setting.value);
     let source = wrap_after(&format!("  {INDENT}Source: "), setting.source);
-    wrap_after("  ", &assignment) + &style::dim(source)
+    wrap_after("  ", &assignment) + &style::dim(source).to_terminal()
 }
 
 impl Listed for Fault {
@@ -512,7 +513,7 @@ impl Listed for Metric {
     fn matches(entries: &[Self]) -> String {
         let mut paragraphs = Vec::new();
         for metric in entries {
-            let name = style::heading(metric.name);
+            let name = style::heading(metric.name).to_terminal();
             let better = match metric.better {
                 Some(better) => format!(", {better} is better"),
                 None => String::new(),

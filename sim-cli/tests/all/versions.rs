@@ -38,7 +38,10 @@ fn the_screen_shows_what_differs_and_the_difference_from_the_first_file() {
     assert_eq!((paired.len(), &*paired[0]["variant"]), (1, "pr"));
     assert!((number(&paired[0], "latency_ms_mean_diff") - 30.0).abs() < 0.01);
     let page = sandbox.read("out/main-vs-pr/report.html");
-    assert_contains(&page, &["difference from main", "main.toml", "pr.toml"]);
+    assert_contains(
+        &page,
+        &["difference from <bdi>main", "main.toml", "pr.toml"],
+    );
 }
 
 #[test]

@@ -4,6 +4,7 @@ use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::{count, percentage};
 use lbsim_report::format::style;
 use lbsim_report::format::table::Table;
+use lbsim_report::format::text::Text;
 
 use super::record::Selftest;
 use crate::theory::coverage::Coverage;
@@ -47,15 +48,14 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
             None => "default times".to_owned(),
         };
         let title = format!(
-            "{} {}, {} x {} workers, {} ms, {} load, {times}",
-            outcome(coverage.passes()),
+            " {}, {} x {} workers, {} ms, {} load, {times}",
             fleet.policy,
             fleet.servers,
             fleet.concurrency,
             fleet.service_ms,
             percentage(fleet.load),
         );
-        table.push_line(&title);
+        table.push_line(outcome(coverage.passes()) + title);
 
         let [mean_covered, p99_covered] = coverage.covered.map(percentage);
         let [mean_either, p99_either] = coverage.right.map(percentage);
@@ -71,10 +71,10 @@ fn coverage_table(fleets: &[&Coverage]) -> String {
 
     let legend = "COVERED is the share of seeds whose 95% interval contains the exact latency.\n\
                   MARKED is the share that is marked as not settled.";
-    format!("{table}{}\n\n", style::dim(legend))
+    format!("{table}{}\n\n", style::dim(legend).to_terminal())
 }
 
-fn outcome(has_passed: bool) -> String {
+fn outcome(has_passed: bool) -> Text {
     if has_passed {
         style::pass("PASS")
     } else {
@@ -102,14 +102,14 @@ fn table(checks: &[&TargetResult]) -> String {
             } else {
                 format!("{:+.2}%", 100.0 * (check.simulated / check.theory - 1.0))
             };
-            table.push([
+            let values = [
                 format!("  {}", check.metric),
                 format!("{:.5}", check.theory),
                 format!("{:.5}", check.simulated),
                 format!("{:.5}", check.half_width),
                 deviation,
-                status(check),
-            ]);
+            ];
+            table.push(values.map(Text::from).into_iter().chain([status(check)]));
         }
     }
 
@@ -118,15 +118,15 @@ fn table(checks: &[&TargetResult]) -> String {
          ± is the {} confidence interval of the simulated value.",
         percentage(CONFIDENCE)
     );
-    format!("{table}{}\n\n", style::dim(legend))
+    format!("{table}{}\n\n", style::dim(legend).to_terminal())
 }
 
-fn status(check: &TargetResult) -> String {
+fn status(check: &TargetResult) -> Text {
     match check.verdict {
         Agreement::Pass if check.round > 1 => style::pass("PASS") + " when repeated",
         Agreement::Pass => style::pass("PASS"),
         Agreement::Miss => style::fail("FAIL"),
-        Agreement::TooWide => "inconclusive".to_owned(),
+        Agreement::TooWide => "inconclusive".into(),
         Agreement::NoValue => style::fail("FAIL") + " no value",
     }
 }
@@ -145,7 +145,7 @@ fn summary(selftest: &Selftest<'_>) -> Facts {
     let status = outcome(selftest.passed);
     let passed = count((passed_checks + passed_fleets) as f64);
     let total = count((selftest.required + coverage.len()) as f64);
-    let result = format!("{status}: {passed} of {total} simulated values match the expected ones");
+    let result = status + format!(": {passed} of {total} simulated values match the expected ones");
     let mut facts = Facts::new().row("Result", result);
 
     if selftest.inconclusive + selftest.not_run > 0 {

@@ -4,11 +4,12 @@ use lbsim_runner::results::censor::NoResponse;
 use sim_core::metrics::MetricId;
 
 use crate::analysis::assertions::Assertion;
+use crate::format::text::Text;
 use crate::format::{number, style};
 
 /// Formats an assertion as one line: `PASS  random: success_rate >= 0.99 (actual: 0.9990)`. The
 /// values are in the unit of the scenario file, so a ratio is not shown as a percentage.
-pub fn describe(assertion: &Assertion) -> String {
+pub fn describe(assertion: &Assertion) -> Text {
     let Assertion {
         policy,
         metric,
@@ -40,5 +41,6 @@ pub fn describe(assertion: &Assertion) -> String {
         style::fail("FAIL")
     };
     let name = metric.name;
-    format!("{result}  {policy}: {name} {comparison} {bound} (actual: {mean}{remark})")
+    let outcome = format!("{name} {comparison} {bound} (actual: {mean}{remark})");
+    result + "  " + style::name(policy) + ": " + outcome
 }

@@ -9,6 +9,7 @@ use sim_core::util::format::shell_quote;
 
 use crate::analysis::experiments::{Experiment, Group, Intervention};
 use crate::format::number;
+use crate::format::text::{Text, text};
 
 /// Returns a short label that says what a `--why` experiment changes. The label includes the
 /// affected scenario key.
@@ -19,24 +20,29 @@ pub fn describe(
         change,
         assignments,
     }: &Experiment,
-) -> String {
+) -> Text {
     let words = match change {
-        Intervention::Unset(_) if *group == Group::Conditions => return format!("without `{key}`"),
-        Intervention::Unset(Some(UNSET)) => return format!("without `{key}`"),
+        Intervention::Unset(_) if *group == Group::Conditions => {
+            return text!("without `{key}`", key);
+        }
+        Intervention::Unset(Some(UNSET)) => return text!("without `{key}`", key),
         Intervention::Unset(Some(value)) | Intervention::Policy(value) if !value.contains(' ') => {
-            return format!("`{key}={value}`");
+            return text!("`{key}={value}`", key, value);
         }
         Intervention::Unset(_) | Intervention::Policy(_) => {
-            return format!("the default of `{key}`");
+            return text!("the default of `{key}`", key);
         }
         Intervention::Reset(value) => {
-            return format!(
-                "`{}` (the default)",
-                argument(&(key.clone(), value.clone()))
+            return text!(
+                "`{setting}` (the default)",
+                setting = argument(&(key.clone(), value.clone()))
             );
         }
         Intervention::Set(value) => {
-            return format!("`{}`", argument(&(key.clone(), value.clone())));
+            return text!(
+                "`{setting}`",
+                setting = argument(&(key.clone(), value.clone()))
+            );
         }
         Intervention::WithoutFault {
             kind,
@@ -62,7 +68,7 @@ pub fn describe(
         }
         Intervention::TwiceTheWorkers => "twice the workers",
     };
-    format!("{words} (`{key}`)")
+    text!("{words} (`{key}`)", words, key)
 }
 
 /// Formats a key and its value as the `KEY=VALUE` argument of `--set`. A string value is quoted

@@ -14,6 +14,7 @@ use crate::analysis::report::Report;
 use crate::format::facts::Facts;
 use crate::format::number::{self, EstimateParts, percentage};
 use crate::format::table::{Bar, Estimate, Table};
+use crate::format::text::{Text, text};
 use crate::format::{command_lines, metrics, style};
 
 /// The width in characters of a group name such as `Settings` in the first column, including the
@@ -58,21 +59,16 @@ impl Layout {
 }
 
 /// Returns the label of the point that `--why` examined, such as `round_robin, servers=10`.
-pub fn name_point(explanation: &Explanation, report: &Report) -> String {
+pub fn name_point(explanation: &Explanation, report: &Report) -> Text {
     let dimensions: Vec<_> = report.grid.dimensions().collect();
     labels::point(report, &dimensions, explanation.point)
 }
 
 /// Returns the message that `--why` found nothing to explain. Returns `None` if the worst point has
 /// a problem, in which case `--why` ran experiments.
-pub fn describe_lack_of_problem(explanation: &Explanation, report: &Report) -> Option<String> {
+pub fn describe_lack_of_problem(explanation: &Explanation, report: &Report) -> Option<Text> {
     (!explanation.is_problem).then(|| {
-        format!(
-            "Nothing needs explaining: with {}, {} of the requests fail or take over {}.",
-            name_point(explanation, report),
-            percentage(explanation.original_score.bad_share()),
-            number::millis(explanation.slow_ms)
-        )
+        text!("Nothing needs explaining: with {point}, {share} of the requests fail or take over {slow}.", point = name_point(explanation, report), share = percentage(explanation.original_score.bad_share()), slow = number::millis(explanation.slow_ms))
     })
 }
 
@@ -95,10 +91,9 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
         header.push("GOOD RESPONSES");
     }
 
-    let format_row = |label: String, score: &Score| {
+    let format_row = |label: Text, score: &Score| {
         let p99 = metrics::format_cell(MetricId::LatencyMsP99.metric(), score.p99_ms);
         let mut cells = vec![
-            label,
             estimate_bad_requests(score, has_counts).parts.mean,
             format_errors(score, has_counts),
             p99.mean,
@@ -106,12 +101,15 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
         if is_closed_loop {
             cells.push(number::count(score.good_responses()));
         }
-        cells
+        once(label).chain(cells.into_iter().map(Text::from))
     };
 
     let mut table = Table::new(header).numbers(1..);
     table.push(format_row(
-        format!("as it is ({})", explanation.policy),
+        text!(
+            "as it is ({policy})",
+            policy = style::name(&explanation.policy)
+        ),
         &explanation.original_score,
     ));
 
@@ -121,11 +119,11 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
         let section_name = section(trial);
         let change = describe(&trial.experiment);
         let label = if layout.is_html() {
-            format!("{}: {change}", name_effect(trial.effect))
+            name_effect(trial.effect) + ": " + change
         } else if section_name == previous_section {
-            format!("{:GROUP_WIDTH$}{change}", "")
+            Text::from(" ".repeat(GROUP_WIDTH)) + change
         } else {
-            format!("{section_name:GROUP_WIDTH$}{change}")
+            Text::from(format!("{section_name:GROUP_WIDTH$}")) + change
         };
         previous_section = section_name;
 
@@ -157,10 +155,14 @@ fn list_trials(explanation: &Explanation, layout: Layout) -> Vec<&Trial> {
 }
 
 /// Says how long clients wait with the change of `trial`, which no column shows.
-fn describe_wait(trial: &Trial) -> String {
+fn describe_wait(trial: &Trial) -> Text {
     let change = describe(&trial.experiment);
     let wait = number::millis(trial.score.longest_wait_ms);
-    format!("With {change}, clients wait for up to {wait}.")
+    text!(
+        "With {change}, clients wait for up to {wait}.",
+        change,
+        wait
+    )
 }
 
 /// Returns the cell of the column `FAILED OR SLOW`: the requests per run if `is_count`, and otherwise their share.
@@ -250,7 +252,7 @@ pub fn list_facts(explanation: &Explanation, report: &Report, layout: Layout) ->
     let untried = explanation
         .untried
         .iter()
-        .map(|(experiment, reason)| format!("{}, because {reason}", describe(experiment)));
+        .map(|(experiment, reason)| describe(experiment) + ", because " + reason);
     facts = facts.rows("Not tried", untried);
     if layout == Layout::Verbose && !trials.is_empty() {
         let common = command_lines(&options(&explanation.common), "Reproduce  ".len());
@@ -263,13 +265,13 @@ pub fn list_facts(explanation: &Explanation, report: &Report, layout: Layout) ->
 }
 
 /// Returns the prefix of a row in the HTML report.
-fn name_effect(effect: Effect) -> String {
+fn name_effect(effect: Effect) -> Text {
     match effect {
-        Effect::Reference => REFERENCE.to_owned(),
+        Effect::Reference => REFERENCE.into(),
         Effect::Helps => style::pass("Helps"),
-        Effect::MoreErrors | Effect::LongerWaits => TRADE_OFF.to_owned(),
-        Effect::FewerErrors => FEWER_ERRORS.to_owned(),
-        Effect::NoClearGain => NO_CLEAR_GAIN.to_owned(),
+        Effect::MoreErrors | Effect::LongerWaits => TRADE_OFF.into(),
+        Effect::FewerErrors => FEWER_ERRORS.into(),
+        Effect::NoClearGain => NO_CLEAR_GAIN.into(),
         Effect::Worse => style::fail(WORSE),
     }
 }

@@ -5,18 +5,20 @@ use sim_core::metrics::{Metric, MetricId};
 
 use crate::analysis::report::Cell;
 use crate::format::metrics::{self, WITH_WARMUP};
+use crate::format::style;
 use crate::format::table::{Bar, Estimate};
+use crate::format::text::Text;
 
 /// Returns the header of a column in the HTML report, whose cells show the unit of a time.
-pub(super) fn name_column(metric: &Metric) -> String {
+pub(super) fn name_column(metric: &Metric) -> Text {
     let name = if metric.is_time() {
         metrics::label(metric)
     } else {
         metrics::label_with_unit(metric)
     };
     match explain_metric(metric) {
-        Some(explanation) => format!("{name}\n{explanation}"),
-        None => name,
+        Some(explanation) => Text::from(name) + "\n" + style::remark(explanation),
+        None => name.into(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The sections of the heading, which `lbsim check` prints too.
 
 use crate::format::facts::Facts;
-use crate::format::join_truncated;
+use crate::format::text::Text;
 
 /// How much a heading says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,19 +68,19 @@ impl Topic {
 #[derive(Debug)]
 pub struct Line {
     /// The labels printed before `text`, such as `nginx`. Empty if the line applies to all points.
-    pub names: Vec<String>,
-    /// The text of the line. Scenario keys in the text are enclosed in backticks.
-    pub text: String,
+    pub names: Vec<Text>,
+    /// The text of the line.
+    pub text: Text,
     /// The indices of the points to which the line applies. Only the lines about failure detection,
     /// the server list and retries fill in this field.
     pub(super) points: Vec<usize>,
 }
 
 impl Line {
-    pub(super) fn with_names(&self) -> String {
+    pub(super) fn with_names(&self) -> Text {
         match &self.names[..] {
             [] => self.text.clone(),
-            names => format!("{}: {}", join_truncated(names), self.text),
+            names => Text::join_truncated(names) + ": " + &self.text,
         }
     }
 }
@@ -98,7 +98,7 @@ pub struct Section {
 }
 
 impl Section {
-    pub(super) fn new(topic: Topic, texts: impl IntoIterator<Item = String>) -> Self {
+    pub(super) fn new(topic: Topic, texts: impl IntoIterator<Item: Into<Text>>) -> Self {
         let line = |text| Line {
             names: Vec::new(),
             text,
@@ -106,7 +106,7 @@ impl Section {
         };
         Self {
             topic,
-            lines: texts.into_iter().map(line).collect(),
+            lines: texts.into_iter().map(Into::into).map(line).collect(),
             keys: Vec::new(),
         }
     }

@@ -6,15 +6,17 @@ use sim_core::util::time::Nanos;
 use super::group_indices;
 use super::section::{Length, Line, Section, Topic};
 use crate::format::number::{duration, percentage, pluralize};
+use crate::format::text::Text;
 
 /// A list names at most this many values. A longer list of numbers is shortened to its range.
 const MAX_LISTED_VALUES: usize = 4;
 
 /// A part of a sentence.
 pub(super) struct Part {
-    /// The template of the text, in which `{}` stands for `value`. A leading `; ` is dropped if
-    /// this part starts the sentence.
-    words: String,
+    /// Whether a semicolon precedes this part, unless the part starts the sentence.
+    starts_clause: bool,
+    /// The words before and after `value`.
+    words: [Text; 2],
     value: Value,
     /// The scenario keys whose values this part shows. The list of assumed defaults omits these
     /// keys.
@@ -84,9 +86,15 @@ impl Part {
     }
 }
 
+/// Creates a part from `words`, in which `{}` stands for `value`. A leading `; ` is dropped if the part starts the
+/// sentence.
 pub(super) fn part(words: &str, value: Value, keys: &'static [&'static str]) -> Part {
+    let clause = words.strip_prefix("; ");
+    let words = clause.unwrap_or(words);
+    let (before, after) = words.split_once("{}").unwrap_or((words, ""));
     Part {
-        words: words.to_owned(),
+        starts_clause: clause.is_some(),
+        words: [before, after].map(Text::from_prose),
         value,
         keys,
         length: None,
@@ -108,7 +116,7 @@ pub(super) fn build_section<G: PartialEq>(
     topic: Topic,
     sentences: &[Vec<Part>],
     group: impl Fn(usize) -> G,
-    name: impl Fn(&[usize]) -> Vec<String>,
+    name: impl Fn(&[usize]) -> Vec<Text>,
 ) -> Section {
     let texts = render_sentences(sentences, group);
 
@@ -146,11 +154,15 @@ pub(super) fn build_section<G: PartialEq>(
 fn render_sentences<G: PartialEq>(
     sentences: &[Vec<Part>],
     group: impl Fn(usize) -> G,
-) -> Vec<String> {
-    let wording =
-        |index: usize| -> Vec<&str> { sentences[index].iter().map(|part| &*part.words).collect() };
+) -> Vec<Text> {
+    let wording = |index: usize| -> Vec<_> {
+        sentences[index]
+            .iter()
+            .map(|part| (part.starts_clause, &part.words))
+            .collect()
+    };
 
-    let mut texts = vec![String::new(); sentences.len()];
+    let mut texts = vec![Text::default(); sentences.len()];
     for similar in group_indices(sentences.len(), |index| (group(index), wording(index))) {
         let text = merge_sentences(sentences, &similar);
         for index in similar {
@@ -162,15 +174,19 @@ fn render_sentences<G: PartialEq>(
 
 /// Merges the sentences at `indices`, which must differ only in their values, into one text such as
 /// `down 350 ms or 3.5 s after the last heartbeat`.
-fn merge_sentences(sentences: &[Vec<Part>], indices: &[usize]) -> String {
-    let mut text = String::new();
+fn merge_sentences(sentences: &[Vec<Part>], indices: &[usize]) -> Text {
+    let mut text = Text::default();
     for (place, part) in sentences[indices[0]].iter().enumerate() {
         let values = indices
             .iter()
             .map(|index| sentences[*index][place].value.clone());
-        text += &part.words.replace("{}", &join_values(unique(values)));
+        if part.starts_clause && place > 0 {
+            text += "; ";
+        }
+        let [before, after] = &part.words;
+        text = text + before + join_values(unique(values)) + after;
     }
-    text.trim_start_matches("; ").to_owned()
+    text
 }
 
 /// Joins `values` as `1 s, 2 s or 5 s`, or as `1 s to 9 s` if there are many and all are numbers.

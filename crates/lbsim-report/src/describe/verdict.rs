@@ -6,19 +6,20 @@ use sim_core::util::format::unique;
 use super::slo::name_limit;
 use crate::analysis::report::Row;
 use crate::format::style;
+use crate::format::text::Text;
 
 /// Formats the SLO verdict in color. A missed or unclear verdict also names the limits that cause
 /// it: `missed (p99)`.
-pub(super) fn format_verdict(row: &Row) -> String {
+pub(super) fn format_verdict(row: &Row) -> Text {
     match row.slo.verdict {
-        None => "-".to_owned(),
+        None => "-".into(),
         Some(SloVerdict::Met) => style_verdict(SloVerdict::Met),
-        Some(verdict) => style_verdict(verdict) + &name_limits(&[row], verdict),
+        Some(verdict) => style_verdict(verdict) + name_limits(&[row], verdict),
     }
 }
 
 /// Returns the word for `verdict` in its color.
-pub(super) fn style_verdict(verdict: SloVerdict) -> String {
+pub(super) fn style_verdict(verdict: SloVerdict) -> Text {
     match verdict {
         SloVerdict::Met => style::pass(verdict),
         SloVerdict::Missed => style::fail(verdict),

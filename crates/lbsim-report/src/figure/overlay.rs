@@ -141,7 +141,7 @@ impl<'a> Overlay<'a> {
 
     /// Returns the title of the plot that contains `point`.
     pub(super) fn name_plot(&self, point: usize) -> String {
-        labels::point(self.report, &self.plots, point)
+        labels::point(self.report, &self.plots, point).to_plain()
     }
 
     /// Returns the color and the dashes of the line for `point`.
@@ -181,7 +181,7 @@ impl<'a> Overlay<'a> {
 
     /// Creates a line with the label and the color of `point`.
     pub(super) fn line(&self, point: usize, kind: LineKind, samples: Vec<Sample>) -> Line {
-        let label = labels::point(self.report, &self.line_dimensions(), point);
+        let label = labels::point(self.report, &self.line_dimensions(), point).to_plain();
         Line {
             label,
             stroke: self.stroke(point),

@@ -9,11 +9,12 @@ pub mod metrics;
 pub mod number;
 pub mod style;
 pub mod table;
+pub mod text;
 mod wrap;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use sim_core::util::format::MAX_LISTED;
+use self::text::Text;
 pub use sim_core::util::format::join_truncated;
 pub use wrap::{break_line, fit_lines, hang, wrap, wrap_after};
 
@@ -39,12 +40,8 @@ pub fn max_width() -> usize {
 
 /// Joins texts as in a sentence: `a, b and c`. A long list is truncated like [`join_truncated`].
 pub fn join_with_and(texts: &[String]) -> String {
-    match texts {
-        [first @ .., last] if !first.is_empty() && texts.len() <= MAX_LISTED => {
-            format!("{} and {last}", first.join(", "))
-        }
-        _ => join_truncated(texts),
-    }
+    let items: Vec<Text> = texts.iter().map(Text::from).collect();
+    Text::join_with_and(&items).to_plain()
 }
 
 /// Returns `title`, followed by any `remarks` in parentheses.

@@ -1,73 +1,97 @@
-//! Styles text by its meaning, with ANSI escape codes.
+//! The meanings that a part of a [`Text`] can have, and how a terminal shows them.
 //!
-//! The command line removes the codes when its output goes to a pipe or a file. Every other
-//! consumer of styled text, such as a web page or a JSON document, calls [`plain`].
-
-use std::fmt::Display;
+//! The command line removes the escape codes when its output goes to a pipe or a file.
 
 use anstream::adapter::strip_str;
-use anstyle::{AnsiColor, Style};
+use anstyle::AnsiColor;
 use unicode_width::UnicodeWidthStr;
 
-pub(super) const PASS: Style = AnsiColor::Green.on_default();
-pub(super) const WARN: Style = AnsiColor::Yellow.on_default();
-pub(super) const FAIL: Style = AnsiColor::BrightRed.on_default().bold();
-pub(super) const HEADING: Style = Style::new().bold();
+use super::text::Text;
 
-/// Styles a success, such as `PASS`.
-pub fn pass(text: impl Display) -> String {
-    apply(PASS, text)
+/// The meaning of a part of a [`Text`]. The function of the same name describes and applies it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Style {
+    Pass,
+    Warn,
+    Fail,
+    Heading,
+    Dim,
+    Remark,
+    Code,
+    Name,
 }
 
-/// Styles a warning, such as `WARN`.
-pub fn warn(text: impl Display) -> String {
-    apply(WARN, text)
+impl Style {
+    /// Marks `text` for a terminal. Each line gets its own escape codes, so that the lines can be indented or
+    /// trimmed afterward.
+    pub(super) fn paint(self, text: String) -> String {
+        let codes = match self {
+            Self::Pass => AnsiColor::Green.on_default(),
+            Self::Warn => AnsiColor::Yellow.on_default(),
+            Self::Fail => AnsiColor::BrightRed.on_default().bold(),
+            Self::Heading => anstyle::Style::new().bold(),
+            Self::Dim => anstyle::Style::new().dimmed(),
+            Self::Code => return format!("`{text}`"),
+            Self::Remark | Self::Name => return text,
+        };
+        let paint_line = |line: &str| match line.split_at(line.trim_end().len()) {
+            ("", padding) => padding.to_owned(),
+            (text, padding) => format!("{codes}{text}{codes:#}{padding}"),
+        };
+        let lines: Vec<String> = text.split('\n').map(paint_line).collect();
+        lines.join("\n")
+    }
 }
 
-/// Styles a failure, such as `FAIL` or `error`.
-pub fn fail(text: impl Display) -> String {
-    apply(FAIL, text)
+/// Marks a success, such as `PASS`.
+pub fn pass(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Pass)
 }
 
-/// Styles a line that a diff adds.
-pub fn added(text: impl Display) -> String {
-    apply(AnsiColor::Green.on_default(), text)
+/// Marks a warning, such as `WARN`.
+pub fn warn(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Warn)
 }
 
-/// Styles a line that a diff removes.
-pub fn removed(text: impl Display) -> String {
-    apply(AnsiColor::Red.on_default(), text)
+/// Marks a failure, such as `FAIL` or `error`.
+pub fn fail(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Fail)
 }
 
-/// Styles a heading, a label or the header of a table.
-pub fn heading(text: impl Display) -> String {
-    apply(HEADING, text)
+/// Marks a heading, a label or the header of a table.
+pub fn heading(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Heading)
 }
 
-/// Styles secondary text, such as the legend of a table.
-pub fn dim(text: impl Display) -> String {
-    apply(Style::new().dimmed(), text)
+/// Marks secondary text, such as the legend of a table.
+pub fn dim(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Dim)
 }
 
-/// Removes all styles.
-pub fn plain(text: &str) -> String {
-    strip_str(text).to_string()
+/// Marks the words that explain a header or a title.
+pub fn remark(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Remark)
 }
 
-/// Returns the number of columns that `text` takes in a terminal.
-pub fn width(text: &str) -> usize {
-    strip_str(text).map(UnicodeWidthStr::width).sum()
+/// Marks something to type, such as a key or an option.
+pub fn code(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Code)
 }
 
-/// Styles each line separately, so that the lines can be indented or trimmed afterwards.
-fn apply(style: Style, text: impl Display) -> String {
-    let style_line = |line: &str| match line.split_at(line.trim_end().len()) {
-        ("", padding) => padding.to_owned(),
-        (text, padding) => format!("{style}{text}{style:#}{padding}"),
-    };
-    let text = text.to_string();
-    let lines: Vec<String> = text.split('\n').map(style_line).collect();
-    lines.join("\n")
+/// Marks a name that the user may have chosen. A page keeps its case and its spaces, wraps it if it is long, and
+/// keeps its writing direction from affecting its neighbors.
+pub fn name(text: impl Into<Text>) -> Text {
+    text.into().with_style(Style::Name)
+}
+
+/// Removes the escape codes from output for a terminal.
+pub fn plain(output: &str) -> String {
+    strip_str(output).to_string()
+}
+
+/// Returns the number of columns that `output` takes in a terminal.
+pub fn width(output: &str) -> usize {
+    strip_str(output).map(UnicodeWidthStr::width).sum()
 }
 
 #[cfg(test)]
@@ -76,10 +100,12 @@ mod tests {
 
     #[test]
     fn styles_take_no_space_and_can_be_removed() {
-        let styled = fail("5 µs");
+        let styled = fail("5 µs").to_terminal();
         assert_eq!(styled, "\x1b[1m\x1b[91m5 µs\x1b[0m");
         assert_eq!((width(&styled), &*plain(&styled)), (4, "5 µs"));
         assert_eq!(["東京", "e\u{301}"].map(width), [4, 1]);
-        assert_eq!(dim("a\nb\n"), format!("{}\n{}\n", dim("a"), dim("b")));
+
+        let lines = dim("a") + "\n" + dim("b") + "\n";
+        assert_eq!(dim("a\nb\n").to_terminal(), lines.to_terminal());
     }
 }

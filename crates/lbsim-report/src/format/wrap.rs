@@ -177,7 +177,7 @@ mod tests {
     fn continuation_lines_align_with_the_prefix() {
         let word = "x".repeat(60);
         let text = wrap_after(
-            &style::heading("Note  "),
+            &style::heading("Note  ").to_terminal(),
             &format!("{word} {word}\n\nend\n"),
         );
         let expected = format!("Note  {word}\n      {word}\n\n      end\n");

@@ -78,7 +78,7 @@ impl<'a> ExplanationJson<'a> {
             ExperimentJson {
                 group: experiment.group,
                 key: &experiment.key,
-                description: describe(experiment),
+                description: describe(experiment).to_plain(),
                 set: common
                     .iter()
                     .chain(&experiment.assignments)

@@ -66,7 +66,7 @@ fn an_outage_that_may_recur_gets_the_advice_that_gives_a_verdict() {
     ];
     for (fault, id, expected) in rows {
         let point = point_with_recurring_outage(fault, slo, 0);
-        let advice = describe_doubt(find_doubt_about(&point, id));
+        let advice = describe_doubt(find_doubt_about(&point, id)).to_plain();
         assert!(advice.ends_with(expected), "{fault}, {id:?}: {advice}");
     }
 
@@ -98,7 +98,7 @@ fn the_error_rate_of_the_whole_run_is_shown_if_it_makes_the_verdict_unclear() {
         let results = results(vec![point_with_recurring_outage("crash = {}", &slo, 100)]);
         let report = analyze(&results);
 
-        let limits = describe_slo(&report).concat();
+        let limits = describe_slo(&report)[0].to_plain();
         let shows_rate = limits.contains("% (over the whole run: 3%)");
         assert_eq!(shows_rate, is_unclear, "{limits}");
 

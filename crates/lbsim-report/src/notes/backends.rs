@@ -5,8 +5,9 @@ use lbsim_runner::sweep::{Inputs, Source};
 
 use super::Notes;
 use crate::analysis::report::NoteKind;
-use crate::format::join_truncated;
 use crate::format::number::percentage;
+use crate::format::style;
+use crate::format::text::{Text, text};
 
 /// Warns about each log with several backends, and gives the command that keeps the busiest backend.
 pub(super) fn check(notes: &mut Notes, inputs: &Inputs) {
@@ -25,21 +26,22 @@ pub(super) fn check(notes: &mut Notes, inputs: &Inputs) {
             continue;
         };
 
-        let other_conditions: Vec<String> = others
+        let other_conditions: Vec<Text> = others
             .iter()
-            .map(|backend| format!("`{}`", backend.write_condition()))
+            .map(|backend| style::code(backend.write_condition()))
             .collect();
-        let message = format!(
-            "Trace {}: the requests went to {} backends, but lbsim replays them on one fleet, which can \
+        let message = text!(
+            "Trace {file}: the requests went to {count} backends, but lbsim replays them on one fleet, which can \
              hide an overloaded backend. Replay each backend separately. {subject} keeps the backend with \
-             {} of the logged time:\n  {}\n`{}` selects a backend by its first line. For \
-             another backend, use {}.",
-            summary.file,
-            several.backends.len(),
-            percentage(busiest.time_share),
-            several.write_filter(&summary.file),
-            busiest.write_condition(),
-            join_truncated(&other_conditions)
+             {share} of the logged time:\n  {filter}\n`{condition}` selects a backend by its first line. For \
+             another backend, use {others}.",
+            file = style::name(&summary.file),
+            count = several.backends.len(),
+            subject,
+            share = percentage(busiest.time_share),
+            filter = several.write_filter(&summary.file),
+            condition = busiest.write_condition(),
+            others = Text::join_truncated(&other_conditions)
         );
         notes.add(NoteKind::SeveralBackends, message);
     }

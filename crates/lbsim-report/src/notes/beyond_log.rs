@@ -10,6 +10,8 @@ use sim_core::util::time::Nanos;
 use super::Notes;
 use crate::analysis::report::NoteKind;
 use crate::format::number::{count, pluralize};
+use crate::format::style;
+use crate::format::text::text;
 
 /// Names what the forecast of `point` assumes beyond its log, if it replays a log.
 pub(super) fn check(notes: &mut Notes, point: &Point) {
@@ -24,23 +26,28 @@ pub(super) fn check(notes: &mut Notes, point: &Point) {
 
 /// Warns if the forecast depends on workers that the user has not stated, and that the log does not show.
 fn check_default_workers(notes: &mut Notes, point: &Point, log: &Summary) {
-    let file = &log.file;
+    let file = style::name(&log.file);
     let (cause, workers) = match point.find_assumed_workers() {
         Some(DefaultWorkers::Fewest(workers)) => (
-            format!(
-                "The log {file} does not show the limit of its servers, so the forecast for busier servers or a fault"
+            text!(
+                "The log {file} does not show the limit of its servers, so the forecast for busier servers or a fault",
+                file
             ),
             workers,
         ),
         Some(workers) => (
-            format!("lbsim cannot take the workers from {file}, so the result"),
+            text!(
+                "lbsim cannot take the workers from {file}, so the result",
+                file
+            ),
             workers.count(),
         ),
         None => return,
     };
-    let message = format!(
-        "{cause} assumes {} per server. State your workers with `--concurrency`.",
-        pluralize(workers.into(), "worker")
+    let message = text!(
+        "{cause} assumes {workers} per server. State your workers with `--concurrency`.",
+        cause,
+        workers = pluralize(workers.into(), "worker")
     );
     notes.add(NoteKind::UnknownWorkers, message);
 }
@@ -51,10 +58,10 @@ fn check_stated_workers(notes: &mut Notes, point: &Point, log: &Summary) {
         && point.study.default_workers.is_none()
         && log.fleet.fewest_workers.is_some()
     {
-        let message = format!(
-            "The log {} does not show the limit of its servers. The forecast assumes that busier servers do not \
+        let message = text!(
+            "The log {file} does not show the limit of its servers. The forecast assumes that busier servers do not \
              slow down, which is false if they run out of CPU.",
-            log.file
+            file = style::name(&log.file)
         );
         notes.add(NoteKind::BusierServers, message);
     }
@@ -63,17 +70,18 @@ fn check_stated_workers(notes: &mut Notes, point: &Point, log: &Summary) {
 /// Says if the fleet gets more traffic than in the log. The lack of a contended route does not replace this note: a real
 /// database that was 75% busy caused no slowdown in its log.
 fn check_traffic(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Summary) {
-    let file = &log.file;
+    let file = style::name(&log.file);
     if point.has_more_traffic_than_log()
         && point.find_shared_bottleneck().is_none()
         && log.is_log()
         && let Some(peak) = log.peaks.find_until(Nanos::MAX)
     {
-        let message = format!(
-            "The log {file} peaks at {} req/s. The forecast assumes that a database, or anything else that the \
-             servers share, copes with {} req/s. A log can hide such a limit, so confirm it with a load test.",
-            count(peak.per_s),
-            count(peak.per_s * trace.scale_rate)
+        let message = text!(
+            "The log {file} peaks at {logged} req/s. The forecast assumes that a database, or anything else that the \
+             servers share, copes with {scaled} req/s. A log can hide such a limit, so confirm it with a load test.",
+            file,
+            logged = count(peak.per_s),
+            scaled = count(peak.per_s * trace.scale_rate)
         );
         notes.add(NoteKind::BeyondLog, message).severity = Some(trace.scale_rate);
     }

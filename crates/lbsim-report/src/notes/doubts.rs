@@ -4,9 +4,10 @@ use lbsim_runner::results::distrust::{Distrust, Overload};
 use sim_core::settings::units::format_duration;
 
 use crate::analysis::verdict::Doubt;
+use crate::format::text::{Text, text};
 
 /// Returns the cause of `doubt` and the advice, as whole sentences.
-pub(crate) fn describe_doubt(doubt: Doubt) -> String {
+pub(crate) fn describe_doubt(doubt: Doubt) -> Text {
     let cause = match doubt {
         Doubt::Distrusted(distrust) => describe_distrust(distrust),
         Doubt::Overload => {
@@ -39,10 +40,13 @@ pub(crate) fn describe_doubt(doubt: Doubt) -> String {
             if let Some([length, warmup]) = times_ns.map(|times| times.map(format_duration)) {
                 options = format!("{options} --duration {length} --warmup {warmup}");
             }
-            return format!("The verdict is unclear. Try `{options}`.");
+            return text!("The verdict is unclear. Try `{options}`.", options);
         }
     };
-    format!("The verdict is unclear, because {cause}.")
+    text!(
+        "The verdict is unclear, because {cause}.",
+        cause = Text::from_prose(cause)
+    )
 }
 
 /// Returns the cause and the advice without a final period. Most causes also have a warning with the details.

@@ -11,6 +11,8 @@ use super::Notes;
 use super::logged_times::{SET_SERVER, SET_WORKERS};
 use crate::analysis::report::NoteKind;
 use crate::format::number::{format_rounded_duration, millis, pluralize};
+use crate::format::style;
+use crate::format::text::{Text, text};
 
 /// Warns about each log that none of its checks reproduces, and names each log that has no check.
 pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {
@@ -37,22 +39,28 @@ pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {
 /// Says that the replay of `log` is unchecked, and why.
 fn explain_missing_check(notes: &mut Notes, log: &Summary) {
     let reason = match (log.fleet.servers, log.fleet.latency) {
-        (None, Some(_)) => format!(
-            ", because the log does not name its servers. Add {SET_SERVER} if a field does, or {SET_WORKERS} if \
-             one server wrote the log. Otherwise, state your current servers, and compare the result with the row `Log`"
+        (None, Some(_)) => text!(
+            ", because the log does not name its servers. Add `{SET_SERVER}` if a field does, or `{SET_WORKERS}` if \
+             one server wrote the log. Otherwise, state your current servers, and compare the result with the row `Log`",
+            SET_SERVER,
+            SET_WORKERS
         ),
-        (_, None) => ", because the service times do not come from the log".to_owned(),
-        (Some(servers), Some(_)) => format!(
-            ". To check it, replay the whole log at its own speed on {}",
-            pluralize(servers.into(), "server")
+        (_, None) => ", because the service times do not come from the log".into(),
+        (Some(servers), Some(_)) => text!(
+            ". To check it, replay the whole log at its own speed on {servers}",
+            servers = pluralize(servers.into(), "server")
         ),
     };
-    let message = format!("The replay of {} is unchecked{reason}.", log.file);
+    let message = text!(
+        "The replay of {file} is unchecked{reason}.",
+        file = style::name(&log.file),
+        reason
+    );
     notes.add(NoteKind::UncheckedReplay, message);
 }
 
 /// Returns the warning that the check differs from its log.
-fn describe(comparison: &Comparison<'_>) -> String {
+fn describe(comparison: &Comparison<'_>) -> Text {
     let format_ns = |ns: Nanos| format_rounded_duration(ns as f64);
     let difference = if comparison.latency_excess() > 1.0 {
         format!(
@@ -69,26 +77,33 @@ fn describe(comparison: &Comparison<'_>) -> String {
             format_ns(comparison.logged.wait_ns)
         )
     };
-    format!(
-        "With the servers and the traffic of the log {}, {difference}. {}",
-        comparison.log.file,
-        suggest_remedy(comparison)
+    text!(
+        "With the servers and the traffic of the log {file}, {difference}. {remedy}",
+        file = style::name(&comparison.log.file),
+        difference,
+        remedy = suggest_remedy(comparison)
     )
 }
 
 /// Says what to change so that a check reproduces the log.
-fn suggest_remedy(comparison: &Comparison<'_>) -> String {
+fn suggest_remedy(comparison: &Comparison<'_>) -> Text {
     let fleet = &comparison.log.fleet;
-    let advice = "Add your current policy to `--policy` if it is missing, and check `--balancers`.";
+    let advice =
+        text!("Add your current policy to `--policy` if it is missing, and check `--balancers`.");
     let [of_mean, of_p99] = comparison.deviations();
     if of_mean.max(of_p99) <= MAX_DEVIATION {
-        format!("{advice} Other causes are a slow server and sticky sessions.")
+        text!(
+            "{advice} Other causes are a slow server and sticky sessions.",
+            advice
+        )
     } else if fleet.workers.is_none() && fleet.slowdown.is_some() {
-        format!(
-            "{advice} If the logged requests have waited for N workers per server, add {SET_WORKERS}."
+        text!(
+            "{advice} If the logged requests have waited for N workers per server, add `{SET_WORKERS}`.",
+            advice,
+            SET_WORKERS
         )
     } else {
-        advice.to_owned()
+        advice
     }
 }
 
@@ -127,7 +142,11 @@ mod tests {
 
         let mut notes = Notes::default();
         compare_with_logs(&mut notes, &results);
-        notes.found.into_iter().map(|note| note.message).collect()
+        notes
+            .found
+            .into_iter()
+            .map(|note| note.message.to_plain())
+            .collect()
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub fn screen(
         )));
     }
     parts.push(table(&standings, entry).to_string());
-    parts.push(style::dim(legend().to_string().trim_end()) + "\n");
+    parts.push(legend().to_string());
 
     let shown = if is_verbose { candidates.len() } else { 1 };
     for (_, candidate) in candidates.iter().take(shown) {
@@ -148,7 +148,7 @@ fn worst_fleets(league: &League, entry: &LeagueEntry, candidate: &Candidate) -> 
     });
     Some(format!(
         "{}\n{}\nTo run each alone:\n{}",
-        style::heading(format!("Worst fleets of {}", candidate.label)),
+        style::heading(format!("Worst fleets of {}", candidate.label)).to_terminal(),
         table.rows(losses.iter().map(describe_loss)),
         commands.collect::<String>()
     ))

@@ -141,12 +141,16 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
 
     if shared.quiet {
         for warning in describe_level(&command.report, Level::Warning) {
-            terminal::print_status(format_args!("warning: {warning}"));
+            terminal::print_status(format_args!("warning: {}", warning.to_terminal()));
         }
     }
     let text = if shared.quiet && !shared.json {
         let mut text = describe_failures(&command.report, &failed_limits);
-        text.extend(failed_checks.iter().map(|check| describe(check) + "\n"));
+        text.extend(
+            failed_checks
+                .iter()
+                .map(|check| describe(check).to_terminal() + "\n"),
+        );
         text
     } else {
         command.format(shared.out.as_deref())

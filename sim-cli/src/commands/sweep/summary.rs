@@ -17,7 +17,7 @@ const MAX_FAILURES: usize = 5;
 
 /// Prints the errors of the first few failed runs to standard error.
 pub fn print_failures(plan: &Plan, runs: &Runs) {
-    let label = style::fail("error");
+    let label = style::fail("error").to_terminal();
     for FailedRun {
         point,
         replication,

@@ -15,6 +15,7 @@ use crate::describe::slo::NOT_RECOVERED;
 use crate::format::metrics::{self, TrafficUnit};
 use crate::format::number;
 use crate::format::table::{Column, Estimate};
+use crate::format::text::Text;
 
 /// What the cells of a column show besides the value of `metric`.
 #[derive(Clone, Copy)]
@@ -71,7 +72,7 @@ impl<'a> CellFormatter<'a> {
     /// of an ideal load balancer, is given, an extra cell at the bottom shows it.
     pub(super) fn column(
         &mut self,
-        header: &str,
+        header: Text,
         style: CellStyle<'_>,
         points: &[Option<usize>],
         bound_ms: Option<f64>,

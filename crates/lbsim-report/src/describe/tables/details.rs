@@ -6,8 +6,9 @@ use sim_core::util::format::unique;
 
 use super::label_columns::label_points;
 use crate::analysis::report::{Report, ZONE_METRICS};
-use crate::format::metrics;
 use crate::format::table::{Column, Estimate, Table};
+use crate::format::text::{Text, text};
+use crate::format::{metrics, style};
 
 /// The table of all metrics shows per-zone rows for at most this many zones.
 const MAX_ZONES: usize = 6;
@@ -22,15 +23,16 @@ pub fn all_metrics(report: &Report) -> Option<Table> {
     let mut measured = report.metrics.used.clone();
     measured.retain(|metric| report.rows.iter().any(|row| row.cell(metric).is_some()));
 
-    let mut names: Vec<String> = measured
-        .iter()
-        .map(|metric| metric.name.to_owned())
-        .collect();
+    let mut names: Vec<Text> = measured.iter().map(|metric| metric.name.into()).collect();
     let first_row = &report.rows[0];
     let zone_count = first_row.zones.len().min(MAX_ZONES);
     for zone in first_row.scenario.zone_names().iter().take(zone_count) {
         for id in ZONE_METRICS {
-            names.push(format!("{} in {zone}", id.name()));
+            names.push(text!(
+                "{metric} in {zone}",
+                metric = id.name(),
+                zone = style::name(zone)
+            ));
         }
     }
 
@@ -45,7 +47,7 @@ pub fn all_metrics(report: &Report) -> Option<Table> {
                 cells.push(metrics::format_cell(id.metric(), *cell));
             }
         }
-        columns.push(Column::estimates(&row.policy, cells));
+        columns.push(Column::estimates(style::name(&row.policy), cells));
     }
     Some(Table::from_columns(columns))
 }
@@ -74,7 +76,7 @@ pub fn request_classes(report: &Report) -> Option<Table> {
     let mut columns = label_points(report, report.grid.dimensions(), &points, false);
     let names = rows
         .iter()
-        .map(|(_, class)| class[0].scope.unwrap_or_default().to_owned());
+        .map(|(_, class)| style::name(class[0].scope.unwrap_or_default()));
     columns.push(Column::text("class", names));
     let label_count = columns.len();
     for (index, metric) in first.iter().enumerate() {
@@ -87,7 +89,7 @@ pub fn request_classes(report: &Report) -> Option<Table> {
             }
         });
         columns.push(Column::estimates(
-            &metrics::header(metric.id.metric()),
+            metrics::header(metric.id.metric()),
             cells,
         ));
     }
@@ -96,9 +98,11 @@ pub fn request_classes(report: &Report) -> Option<Table> {
 
 /// Builds a table that describes each policy in one line.
 pub fn policies(report: &Report) -> Table {
-    let rows = report
-        .rows
-        .iter()
-        .map(|row| [&*row.policy, row.scenario.policy.description()]);
+    let rows = report.rows.iter().map(|row| {
+        [
+            style::name(&row.policy),
+            row.scenario.policy.description().into(),
+        ]
+    });
     Table::new(["POLICY", "DESCRIPTION"]).rows(unique(rows))
 }

@@ -9,6 +9,7 @@ use crate::describe::dropped_dimensions::DroppedDimensions;
 use crate::describe::labels;
 use crate::format::style;
 use crate::format::table::Column;
+use crate::format::text::Text;
 
 /// Builds the columns that label `points`: one per swept parameter, and one per key that varies
 /// together with such a parameter.
@@ -37,9 +38,9 @@ pub(super) fn label_points<'d>(
                 .zip(&repeats_row_above)
                 .map(|(point, repeats)| {
                     if *repeats {
-                        String::new()
+                        Text::default()
                     } else {
-                        labels::value(report, shown, shown.value_of(*point))
+                        labels::name_value(report, shown, *point)
                     }
                 });
             columns.push(Column::text(
@@ -70,7 +71,7 @@ pub(super) fn label_matrix_rows(
     let mut columns = label_points(report, kept, &points, has_bound);
 
     if columns.is_empty() {
-        let names = once("any".to_owned()).chain(has_bound.then(|| style::dim(LOWER_BOUND)));
+        let names = once(Text::from("any")).chain(has_bound.then(|| style::dim(LOWER_BOUND)));
         let innermost = grid.rows.last().expect("a matrix has rows");
         columns.push(Column::text(name_column(report, innermost), names));
     }

@@ -3,6 +3,7 @@
 
 use crate::describe::Medium;
 use crate::format::style;
+use crate::format::text::Text;
 
 /// The label of the table row or chart line that shows the latency of an ideal load balancer.
 pub const LOWER_BOUND: &str = "lower bound";
@@ -24,21 +25,21 @@ pub(super) const INTERVAL_ENDS_LEGEND: &str = "percentile: estimate (95% confide
 
 /// The meanings of the marks that some tables use, such as `~ not settled`.
 #[derive(Default)]
-pub(super) struct Legend(Vec<String>);
+pub(super) struct Legend(Vec<&'static str>);
 
 impl Legend {
     /// Adds the meaning of a mark. The legend shows each meaning once, however often it is added.
-    pub(super) fn add(&mut self, meaning: &str) {
-        if !self.0.iter().any(|known| known == meaning) {
-            self.0.push(meaning.to_owned());
+    pub(super) fn add(&mut self, meaning: &'static str) {
+        if !self.0.contains(&meaning) {
+            self.0.push(meaning);
         }
     }
 
     /// Lays out the legend, with as many entries on each line as fit into `width` characters.
-    pub(super) fn to_lines(&self, width: usize) -> Vec<String> {
+    pub(super) fn to_lines(&self, width: usize) -> Vec<Text> {
         const GAP: &str = "   ";
 
-        let mut entries: Vec<_> = self.0.iter().map(String::as_str).collect();
+        let mut entries = self.0.clone();
         entries.sort_unstable();
         let mut lines: Vec<String> = Vec::new();
         for entry in entries {
@@ -49,7 +50,7 @@ impl Legend {
                 _ => lines.push(entry.to_owned()),
             }
         }
-        lines
+        lines.iter().map(|line| Text::from_prose(line)).collect()
     }
 }
 

@@ -14,8 +14,9 @@ use crate::describe::page_column::name_column;
 use crate::describe::verdict::format_verdict;
 use crate::describe::{Captioned, Medium, labels};
 use crate::format::metrics::{self, WITH_WARMUP};
-use crate::format::number;
 use crate::format::table::{Column, Table};
+use crate::format::text::{Text, text};
+use crate::format::{number, style};
 
 /// Builds the list. If it would be wider than `width` characters, it drops its less important columns.
 pub(super) fn build(report: &Report, medium: Medium, width: usize) -> Captioned {
@@ -51,7 +52,7 @@ pub(super) fn build(report: &Report, medium: Medium, width: usize) -> Captioned 
     let mut footnotes = Vec::new();
     for metric in selection.charted() {
         if medium == Medium::Terminal && metrics::includes_warmup(metric) {
-            footnotes.push(format!("{}: {WITH_WARMUP}", metrics::label(metric)));
+            footnotes.push(format!("{}: {WITH_WARMUP}", metrics::label(metric)).into());
         }
     }
     footnotes.extend(footnotes::write(report, formatter.legend(), medium, width));
@@ -75,14 +76,14 @@ fn metric_columns(
     has_bound: bool,
 ) -> Vec<Column> {
     let selection = &report.metrics;
-    let header = match medium {
-        Medium::Terminal => metrics::header,
-        Medium::Page => name_column,
+    let header = |metric| match medium {
+        Medium::Terminal => metrics::header(metric).into(),
+        Medium::Page => name_column(metric),
     };
     let cells: Vec<_> = points.iter().copied().map(Some).collect();
     let mut metric_column = |style: CellStyle<'static>| {
         let bound_ms = common_bound_ms(report, style.metric).filter(|_| has_bound);
-        formatter.column(&header(style.metric), style, &cells, bound_ms)
+        formatter.column(header(style.metric), style, &cells, bound_ms)
     };
 
     let mut columns = Vec::new();
@@ -138,10 +139,12 @@ fn difference_column(
     };
     let cells = once(String::new()).chain(points[1..].iter().map(difference));
     let header = match medium {
-        Medium::Terminal => "VS ROW 1".to_owned(),
+        Medium::Terminal => "VS ROW 1".into(),
         Medium::Page => {
             let first = labels::point(report, &[report.grid.innermost()], points[0]);
-            format!("difference\nin {}\nfrom {first}", metrics::label(metric))
+            let metric = style::remark(format!("in {}", metrics::label(metric)));
+            let first = style::remark(Text::from("from ") + first);
+            text!("difference\n{metric}\n{first}", metric, first)
         }
     };
     Some(Column::numbers(header, cells).optional())

@@ -14,7 +14,9 @@ use crate::describe::dropped_dimensions::DroppedDimensions;
 use crate::describe::page_column::explain_metric;
 use crate::describe::{Captioned, Medium, labels};
 use crate::format::metrics::{self, TrafficUnit};
+use crate::format::style;
 use crate::format::table::{Column, Table};
+use crate::format::text::{Text, text};
 
 /// One table per metric.
 pub(super) struct Matrices {
@@ -166,7 +168,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the title of `matrix`: its metric, the unit of its cells, and any remarks.
-    fn write_title(&self, matrix: &Matrix<'_>, style: CellStyle<'_>) -> String {
+    fn write_title(&self, matrix: &Matrix<'_>, style: CellStyle<'_>) -> Text {
         let name = match style.traffic_unit {
             Some(unit) => format!("{} in {}", metrics::label(style.metric), unit.name),
             None => metrics::label_with_unit(style.metric),
@@ -179,9 +181,9 @@ impl<'a> Builder<'a> {
         remarks.extend(matrix.dropped.describe(self.report));
 
         match self.medium {
-            _ if remarks.is_empty() => name,
-            Medium::Terminal => format!("{name} ({})", remarks.join("; ")),
-            Medium::Page => format!("{name}\n{}", remarks.join("; ")),
+            _ if remarks.is_empty() => name.into(),
+            Medium::Terminal => format!("{name} ({})", remarks.join("; ")).into(),
+            Medium::Page => Text::from(name) + "\n" + style::remark(remarks.join("; ")),
         }
     }
 
@@ -200,17 +202,17 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the footnote for a key that varies together with the columns of a per-metric table.
-    fn describe_follower(&self, follower: &Dimension) -> String {
+    fn describe_follower(&self, follower: &Dimension) -> Text {
         let values: Vec<_> = self
             .report
             .grid
             .points_by_column()
-            .map(|points| labels::value(self.report, follower, follower.value_of(points[0])))
+            .map(|points| labels::name_value(self.report, follower, points[0]))
             .collect();
-        format!(
-            "`{}` varies with the columns: {}.",
-            follower.key,
-            values.join(", ")
+        text!(
+            "`{key}` varies with the columns: {values}.",
+            key = &follower.key,
+            values = Text::join(values, ", ")
         )
     }
 
@@ -234,14 +236,14 @@ impl<'a> Builder<'a> {
         let axis_name = labels::axis(report, axis);
         let axis_prefix = format!("{axis_name}=");
         for (index, value) in axis.values.iter().enumerate() {
-            let mut header = labels::value(report, axis, value);
+            let mut header = style::name(labels::value(report, axis, value));
             // In plain text, a line of bare values looks like a row of results.
             if index == 0 && placement == AxisName::Inline {
-                header.insert_str(0, &axis_prefix);
+                header = Text::from(&axis_prefix) + header;
             }
             let points: Vec<_> = matrix.rows.iter().map(|row| row[index]).collect();
             let bound_ms = bounds_ms.as_ref().map(|bounds_ms| bounds_ms[index]);
-            columns.push(self.formatter.column(&header, style, &points, bound_ms));
+            columns.push(self.formatter.column(header, style, &points, bound_ms));
         }
         columns.extend_from_slice(&matrix.summary);
 

@@ -9,8 +9,9 @@ use crate::analysis::comparison::{CapacityAxis, Dimension};
 use crate::analysis::report::{Report, Row};
 use crate::describe::verdict::format_verdict;
 use crate::describe::{Medium, labels, overview};
+use crate::format::metrics;
 use crate::format::table::Column;
-use crate::format::{join_truncated, metrics};
+use crate::format::text::Text;
 
 /// Builds the columns at the right of a per-metric table, which summarize each row.
 ///
@@ -67,9 +68,13 @@ pub(super) fn summarize_rows(
 
 /// Returns the texts that `row` contributes to the summary. Two table rows can be merged only if their
 /// points agree in these texts.
-pub(super) fn list_summarized_texts(row: &Row) -> [String; 3] {
+pub(super) fn list_summarized_texts(row: &Row) -> [Text; 3] {
     let error_rate = metrics::format_with_spread(row, MetricId::ErrorRate.metric());
-    [error_rate.mean, format_verdict(row), format_status(row)]
+    [
+        error_rate.mean.into(),
+        format_verdict(row),
+        format_status(row),
+    ]
 }
 
 /// Builds the column with the highest error rate of each table row, or `None` if no point has errors.
@@ -100,10 +105,10 @@ fn summarize_points(
     report: &Report,
     axis: &Dimension,
     points: &[usize],
-    format: fn(&Row) -> String,
+    format: fn(&Row) -> Text,
     is_usual: fn(&Row) -> bool,
-) -> String {
-    let texts: Vec<String> = points
+) -> Text {
+    let texts: Vec<Text> = points
         .iter()
         .map(|point| format(&report.rows[*point]))
         .collect();
@@ -111,12 +116,12 @@ fn summarize_points(
         return texts[0].clone();
     }
 
-    let mut columns_by_text: Vec<(String, Vec<String>)> = Vec::new();
+    let mut columns_by_text: Vec<(Text, Vec<Text>)> = Vec::new();
     for (&point, text) in points.iter().zip(texts) {
         if is_usual(&report.rows[point]) {
             continue;
         }
-        let column = labels::value(report, axis, axis.value_of(point));
+        let column = labels::name_value(report, axis, point);
         match columns_by_text.iter_mut().find(|(other, _)| *other == text) {
             Some((_, columns)) => columns.push(column),
             None => columns_by_text.push((text, vec![column])),
@@ -124,8 +129,8 @@ fn summarize_points(
     }
 
     let mut phrases = Vec::new();
-    for (text, columns) in &columns_by_text {
-        phrases.push(format!("{text} at {}", join_truncated(columns)));
+    for (text, columns) in columns_by_text {
+        phrases.push(text + " at " + Text::join_truncated(&columns));
     }
-    phrases.join("; ")
+    Text::join(phrases, "; ")
 }

@@ -14,6 +14,7 @@ use crate::analysis::test_points::{self, point, with_latencies};
 use crate::analyze;
 use crate::format::metrics::WITH_WARMUP;
 use crate::format::style;
+use crate::format::text::Text;
 
 /// Returns the title, the table and the footnotes of the metric `id`, for a terminal with `width`
 /// columns. `csv` has spaces in place of line breaks.
@@ -28,8 +29,8 @@ fn print(csv: &str, id: MetricId, width: usize) -> String {
     } = results(&Report::new(&swept), false, width).remove(0);
     style::plain(&format!(
         "{}\n{table}{}",
-        title.unwrap_or_default(),
-        footnotes.join("\n")
+        title.unwrap_or_default().to_plain(),
+        Text::join(footnotes, "\n").to_plain()
     ))
 }
 
@@ -118,6 +119,11 @@ fn a_percentile_of_too_few_requests_is_marked_but_keeps_its_verdict() {
             table, footnotes, ..
         } = results(&report, false, 100).remove(0);
         assert_eq!(table.to_string().contains('~'), is_marked, "{table}");
-        assert_eq!(footnotes.concat().contains("~ not settled"), is_marked);
+        assert_eq!(
+            Text::join(footnotes, "")
+                .to_plain()
+                .contains("~ not settled"),
+            is_marked
+        );
     }
 }

@@ -11,6 +11,7 @@ use crate::analysis::versions::{MetricChange, PointChange, StatedValue};
 use crate::describe::Captioned;
 use crate::format::number::EstimateParts;
 use crate::format::table::{Column, Table};
+use crate::format::text::text;
 use crate::format::{metrics, style};
 
 /// A longer value, such as a list of samples, is cut to this many characters.
@@ -24,15 +25,16 @@ pub fn differing_keys(report: &Report) -> Option<Captioned> {
     let keys = &report.versions.as_ref()?.keys;
     let mut columns = vec![Column::text(
         "DIFFERS",
-        keys.iter().map(|(key, _)| shorten(key, usize::MAX)),
+        keys.iter()
+            .map(|(key, _)| style::name(shorten(key, usize::MAX))),
     )];
     for (index, version) in report.inputs.versions.iter().enumerate() {
         let values = keys.iter().map(|(_, values)| match &values[index] {
-            StatedValue::Set(value) => shorten(value, MAX_VALUE_CHARS),
+            StatedValue::Set(value) => style::name(shorten(value, MAX_VALUE_CHARS)),
             StatedValue::WithoutEffect => style::dim("no effect"),
             StatedValue::Omitted => style::dim("not set"),
         });
-        columns.push(Column::text(&version.label, values));
+        columns.push(Column::text(style::name(&version.label), values));
     }
 
     let remark = if report.inputs.changes.iter().next().is_some() {
@@ -44,7 +46,7 @@ pub fn differing_keys(report: &Report) -> Option<Captioned> {
         preface: Vec::new(),
         title: None,
         table: Table::from_columns(columns),
-        footnotes: Vec::from_iter(keys.is_empty().then(|| remark.to_owned())),
+        footnotes: Vec::from_iter(keys.is_empty().then(|| remark.into())),
     })
 }
 
@@ -85,13 +87,16 @@ pub fn paired_differences(report: &Report, width: usize) -> Option<Captioned> {
             }
             cells.push(cell);
         }
-        columns.push(Column::estimates(&metrics::header(metric), cells));
+        columns.push(Column::estimates(metrics::header(metric), cells));
     }
 
     let first = &report.inputs.versions[0].label;
     Some(Captioned {
         preface: Vec::new(),
-        title: Some(format!("difference from {first}, paired by run")),
+        title: Some(text!(
+            "difference from {first}, paired by run",
+            first = style::name(first)
+        )),
         table: Table::from_columns(columns),
         footnotes: legend.to_lines(width),
     })

@@ -10,8 +10,9 @@ use crate::describe::tables::{GROWING_LEGEND, find_short_run_metric};
 use crate::describe::{common, labels};
 use crate::figure::lines::{Mark, Sample};
 use crate::figure::scale::Extent;
-use crate::format::join_truncated;
+use crate::format::markup::to_unmarked;
 use crate::format::metrics::{self, TrafficUnit, WITH_WARMUP};
+use crate::format::text::Text;
 
 /// The values of one metric at all points, in the unit of the chart's axis, with their caveats.
 pub(super) struct MetricValues<'a> {
@@ -145,7 +146,7 @@ impl<'a> MetricValues<'a> {
             let metric = metrics::label(self.metric);
             notes.push(format!(
                 "There is no {metric} for {}.",
-                join_truncated(names)
+                to_unmarked(&Text::join_truncated(names))
             ));
         }
         notes
