@@ -60,6 +60,17 @@ pub struct Sample {
 }
 
 impl Sample {
+    /// Returns the values of all `samples` as one sample.
+    pub fn combine(samples: &[Self]) -> Self {
+        let mut all = Self::default();
+        for sample in samples {
+            all.count += sample.count;
+            all.sum += sample.sum;
+            all.squares += sample.squares;
+        }
+        all
+    }
+
     /// Adds one value.
     pub fn add(&mut self, value: f64) {
         self.count += 1.0;

@@ -124,3 +124,32 @@ fn find_p99_ns(mut times_ns: Vec<Nanos>) -> Option<Nanos> {
     let index = times_ns.len().checked_sub(1 + times_ns.len() / 100)?;
     Some(*times_ns.select_nth_unstable(index).1)
 }
+
+#[cfg(test)]
+mod tests {
+    use sim_core::util::time::{MILLISECOND, SECOND};
+
+    use super::*;
+    use crate::request::Request;
+
+    /// Of 100 pairs of overlapping requests, each takes 100 ms ± 35 ms, and the second takes `extra_ms` more. The standard
+    /// error of the difference is 4.97 ms.
+    #[test]
+    fn a_route_needs_four_standard_errors() {
+        let logged = Request::default();
+        for (extra_ms, expected) in [(19, None), (21, Some(21))] {
+            let mut route = Vec::new();
+            for number in 0..200 {
+                let (pair, is_second) = (number / 2, number % 2);
+                route.push(Served {
+                    logged: &logged,
+                    start_ns: (pair * SECOND + is_second).cast_signed(),
+                    service_ns: MILLISECOND * (65 + 70 * (pair % 2) + extra_ms * is_second),
+                });
+            }
+            let found = find_contended_route(&[route]);
+            let percent = found.map(|route| (100.0 * route.slowdown).round() as u32);
+            assert_eq!(percent, expected);
+        }
+    }
+}

@@ -20,6 +20,10 @@ const STANDARD_ERRORS: f64 = 3.0;
 /// A server needs this many requests in each half of the log. With fewer, their standard error is itself chance.
 const MIN_REQUESTS: f64 = 20.0;
 
+/// The log is divided into this many periods with equally many requests. An episode across the middle of the log changes
+/// both halves, but a lasting speed also changes most periods.
+const PERIODS: usize = 10;
+
 /// The speed of each server that differs from the median server, which has speed 1.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Speeds(Vec<(ServerId, f64)>);
@@ -27,8 +31,8 @@ pub struct Speeds(Vec<(ServerId, f64)>);
 /// The times of one server.
 #[derive(Default)]
 struct Times {
-    /// The logarithms of the times in each half of the log, minus the mean logarithm of their route.
-    halves: [Sample; 2],
+    /// The logarithms of the times in each period of the log, minus the mean logarithm of their route.
+    periods: [Sample; PERIODS],
     /// The sum of the times.
     actual_ns: f64,
     /// That sum if each request had taken the mean of its route.
@@ -36,33 +40,54 @@ struct Times {
 }
 
 impl Times {
+    fn sum_halves(&self) -> [Sample; 2] {
+        let (first, second) = self.periods.split_at(PERIODS / 2);
+        [first, second].map(Sample::combine)
+    }
+
     /// Returns how many times as long as usual a typical request takes, and how many times as long all of them take.
     fn measure_slowness(&self) -> [f64; 2] {
-        let [first, second] = self.halves;
-        let sum = first.mean() * first.count + second.mean() * second.count;
         [
-            libm::exp(sum / (first.count + second.count)),
+            libm::exp(Sample::combine(&self.periods).mean()),
             self.actual_ns / self.expected_ns,
         ]
     }
 
-    /// Returns whether the times are clearly longer than those of `usual` in both halves, or clearly shorter in both.
+    /// Returns whether the times are clearly longer than those of `usual` in both halves, or clearly shorter in both. Most
+    /// periods must show at least half of that difference.
     fn differs_from(&self, usual: &Self) -> bool {
-        let [first, second] = [0, 1].map(|half| {
-            self.halves[half].find_clear_difference(&usual.halves[half], STANDARD_ERRORS)
-        });
-        first * second > 0.0 && first.abs().min(second.abs()) > libm::log(MIN_FACTOR)
+        let (halves, usual_halves) = (self.sum_halves(), usual.sum_halves());
+        let [first, second] = [0, 1]
+            .map(|half| halves[half].find_clear_difference(&usual_halves[half], STANDARD_ERRORS));
+        if first * second <= 0.0 || first.abs().min(second.abs()) <= libm::log(MIN_FACTOR) {
+            return false;
+        }
+
+        let (mut compared, mut differing) = (0, 0);
+        for (own, usual) in self.periods.iter().zip(&usual.periods) {
+            if own.count > 0.0 && usual.count > 0.0 {
+                let share = (own.mean() - usual.mean()) / f64::midpoint(first, second);
+                compared += 1;
+                differing += usize::from(share >= 0.5);
+            }
+        }
+        2 * differing > compared
     }
 }
 
 impl Speeds {
     /// Measures the speeds in `requests`, which are in order of their start. `routes` are the same requests by route.
     pub(super) fn measure(requests: &[Served<'_>], routes: &[Vec<Served<'_>>]) -> Self {
-        let Some(middle) = requests.get(requests.len() / 2) else {
-            return Self::default();
-        };
-        let mut servers = sum_by_server(routes, middle.start_ns);
-        servers.retain(|(_, times)| times.halves.iter().all(|half| half.count >= MIN_REQUESTS));
+        let starts =
+            (1..PERIODS).filter_map(|period| requests.get(period * requests.len() / PERIODS));
+        let starts_ns: Vec<i64> = starts.map(|request| request.start_ns).collect();
+        let mut servers = sum_by_server(routes, &starts_ns);
+        servers.retain(|(_, times)| {
+            times
+                .sum_halves()
+                .iter()
+                .all(|half| half.count >= MIN_REQUESTS)
+        });
         servers.sort_by(|a, b| a.1.measure_slowness()[0].total_cmp(&b.1.measure_slowness()[0]));
         let Some((_, median)) = servers.get(servers.len().saturating_sub(1) / 2) else {
             return Self::default();
@@ -130,8 +155,8 @@ impl Speeds {
     }
 }
 
-/// Adds up the times of each named server. The second half of the log starts at `middle_ns`.
-fn sum_by_server(routes: &[Vec<Served<'_>>], middle_ns: i64) -> Vec<(ServerId, Times)> {
+/// Adds up the times of each named server. `starts_ns` has the start of each period but the first.
+fn sum_by_server(routes: &[Vec<Served<'_>>], starts_ns: &[i64]) -> Vec<(ServerId, Times)> {
     let mut servers: BTreeMap<ServerId, Times> = BTreeMap::new();
     // A request that is alone in its route would only make its server look usual.
     for route in routes.iter().filter(|route| route.len() > 1) {
@@ -145,8 +170,8 @@ fn sum_by_server(routes: &[Vec<Served<'_>>], middle_ns: i64) -> Vec<(ServerId, T
                 continue;
             };
             let times = servers.entry(server).or_default();
-            times.halves[usize::from(request.start_ns >= middle_ns)]
-                .add(logarithm - mean_logarithm);
+            let period = starts_ns.partition_point(|ns| *ns <= request.start_ns);
+            times.periods[period].add(logarithm - mean_logarithm);
             times.actual_ns += request.service_ns as f64;
             times.expected_ns += mean_ns;
         }

@@ -355,9 +355,21 @@ fn only_servers_that_succeed_at_the_same_time_count() {
 }
 
 #[test]
-fn a_server_gets_a_speed_only_if_it_differs_in_both_halves_of_the_log() {
+fn a_server_gets_a_speed_only_if_it_differs_in_both_halves_and_most_periods_of_the_log() {
     type Change = fn(u64, &mut Line);
-    let cases: [(Change, Option<f64>); 4] = [
+    let cases: [(Change, Option<f64>); 6] = [
+        (
+            |number, line| {
+                line.service *= 1 + 9 * line.server * u64::from((1_730..2_270).contains(&number))
+            },
+            None,
+        ),
+        (
+            |number, line| {
+                line.service *= 1 + 2 * line.server * u64::from((1_200..2_800).contains(&number))
+            },
+            None,
+        ),
         (|_, line| line.service *= 1 + line.server, Some(0.5)),
         (
             |number, line| line.service *= 1 + line.server * u64::from(number < 1_900),
@@ -385,6 +397,18 @@ fn a_server_gets_a_speed_only_if_it_differs_in_both_halves_of_the_log() {
                 (summary.mean_service_ns.expect("a mean") / MILLISECOND).abs_diff(mean_ms) <= 1
             );
         }
+    }
+}
+
+#[test]
+fn speeds_within_a_tenth_of_each_other_are_equal() {
+    for (slow_ms, expected) in [(109, &[][..]), (111, &[0.901])] {
+        let mut lines = simulate(4_000, AMPLE, |_, _| {});
+        for (number, line) in (0..).zip(&mut lines) {
+            line.took = [100, slow_ms][line.server as usize] * (1 + number / 2 % 2);
+        }
+        let (summary, _) = replay(&format_log(&lines), &TraceConfig::default()).expect("valid");
+        assert_eq!(summary.speeds.list(), expected);
     }
 }
 

@@ -170,6 +170,35 @@ fn a_rate_of_a_series_holds_until_the_next_but_a_count_does_not() {
 }
 
 #[test]
+fn a_rate_of_only_some_outcomes_is_not_the_traffic() {
+    for (name, is_traffic) in [
+        ("Failures/s", false),
+        ("5xx", false),
+        ("HTTP 503", false),
+        ("rate(duration_seconds_sum[1m])", false),
+        (r#"sum(rate(x{code=~"5.."}[1m]))"#, false),
+        (r#"sum(rate(x{job="api", status_code!~"2.."}[1m]))"#, false),
+        (r#"rate(x{outcome="SERVER_ERROR"}[1m])"#, false),
+        (r#"{envoy_response_code_class="5"}"#, false),
+        (r#"rate({__name__="http_errors_total"}[1m])"#, false),
+        (r#"rate({__name__="http_requests_total"}[1m])"#, true),
+        (r#"rate(x{code =~ ".*", job="error-pages"}[1m])"#, true),
+        (r#"rate(x{path=~"/status/5[0-9]{1,2}"}[300s])"#, true),
+    ] {
+        let header = format!("\"{}\"", name.replace('"', "\"\""));
+        let text = table(&header, "5 req/s|7 req/s|6 req/s");
+        match summarize(&text, &config("")) {
+            Ok(_) => assert!(is_traffic, "{name}"),
+            Err(error) => {
+                let names_cause = error.to_string().contains("does not count all requests");
+                assert!(names_cause && !is_traffic, "{name}: {error}");
+            }
+        }
+        assert_eq!(measure(&text, &config(name)), (1_080, 180), "{name}");
+    }
+}
+
+#[test]
 fn an_unclear_or_invalid_series_is_refused() {
     for (names, values, key, expected) in [
         ("Value", "5|7|6", "", "series=Value/s"),
@@ -179,13 +208,6 @@ fn an_unclear_or_invalid_series_is_refused() {
         ("count", "5.5|7|6", "", "series=count/s"),
         ("count", "5|6|8", "", "running total"),
         ("p99", "5 ms|7 ms|6 ms", "", "names no request rate"),
-        ("Failures/s", "5|7|6", "", "names no request rate"),
-        (
-            "rate(duration_seconds_sum[1m])",
-            "5|7|6",
-            "",
-            "names no request rate",
-        ),
         (
             "sum(rate(x[1m])) * 60",
             "5|7|6",

@@ -112,6 +112,13 @@ impl<'h> Sample<'h> {
         self.columns.iter().find(|column| column.place == *place)
     }
 
+    /// Returns the column with this `name`, or else one whose name differs only in its case.
+    pub fn find_named(&self, name: &str) -> Option<&Column> {
+        let columns = || self.columns.iter();
+        let exact = columns().find(|column| column.name == name);
+        exact.or_else(|| columns().find(|column| column.name.eq_ignore_ascii_case(name)))
+    }
+
     /// Keeps only the records that start in these `lines`.
     pub fn keep(&mut self, lines: &BTreeSet<u64>) {
         self.records.retain(|line, _| lines.contains(line));

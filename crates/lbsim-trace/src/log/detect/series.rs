@@ -114,8 +114,13 @@ fn choose_rate<'s>(numbers: &[&'s Column]) -> Result<Candidate<'s>, UserError> {
     }
 
     match rates.pop() {
-        Some(rate) if !rate_names::is_named_as_other_quantity(&rate.column.name) => Ok(rate),
-        _ => {
+        Some(rate) if rate_names::is_named_as_other_quantity(&rate.column.name) => {
+            let problem = "by its name, the only rate of the series does not count all requests";
+            let help = "otherwise, export the rate of all requests, whatever their status is";
+            Err(ask_for_rate(problem, &[rate.column]).with_help(help))
+        }
+        Some(rate) => Ok(rate),
+        None => {
             let mut columns = numbers.to_vec();
             columns.sort_by_key(|column| !rate_names::is_named_like_rate(&column.name));
             let problem = "the file is a series with one row per interval, but names no request rate with its unit";
@@ -127,11 +132,7 @@ fn choose_rate<'s>(numbers: &[&'s Column]) -> Result<Candidate<'s>, UserError> {
 
 /// Returns the field that the key `series` names, with the `stated` unit or else with its own.
 fn find_stated<'s>(stated: &str, sample: &'s Sample<'_>) -> Result<Candidate<'s>, UserError> {
-    let find = |name: &str| {
-        let columns = || sample.columns.iter();
-        let exact = columns().find(|column| column.name == name);
-        exact.or_else(|| columns().find(|column| column.name.eq_ignore_ascii_case(name)))
-    };
+    let find = |name: &str| sample.find_named(name);
     if let Some(column) = find(stated) {
         let problem = "the rate of the series has no unit";
         return read_unit(column).ok_or_else(|| ask_for_rate(problem, &[column]));

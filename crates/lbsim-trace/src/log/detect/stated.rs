@@ -95,13 +95,10 @@ fn find(name: &str, fields: &Fields, sample: &Sample<'_>) -> Option<Field> {
         return Some(field.clone());
     }
 
-    let columns = || sample.columns.iter();
-    let plain = name.trim_matches(['$', '%']);
-    let column = columns()
-        .find(|column| column.name == name)
+    let column = sample
+        .find_named(name)
         .or_else(|| sample.find_at(&Place::Word(name.parse().ok()?)))
-        .or_else(|| columns().find(|column| column.name == plain))
-        .or_else(|| columns().find(|column| column.name.eq_ignore_ascii_case(plain)));
+        .or_else(|| sample.find_named(name.trim_matches(['$', '%'])));
     if let Some(Column { place, .. }) = column {
         let mut chosen = fields.iter().map(|(_, field)| field);
         let same = chosen.find(|field| field.place == *place && field.items.is_none());
@@ -110,7 +107,7 @@ fn find(name: &str, fields: &Fields, sample: &Sample<'_>) -> Option<Field> {
 
     let (name, items) = name.rsplit_once('/')?;
     let (first, end) = items.split_once('-')?;
-    let column = columns().find(|column| column.name == name)?;
+    let column = sample.find_named(name)?;
     Some(Field {
         items: Some((first.parse().ok()?, end.parse().ok()?)),
         ..column.to_field()

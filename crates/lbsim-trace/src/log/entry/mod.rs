@@ -128,6 +128,26 @@ impl<'a> Entry<'a> {
         matches!(self.status, 100..=498) && self.status != STATUS_TOO_MANY_REQUESTS
     }
 
+    /// Returns whether the line has a time and a 5xx, but lacks the duration of the other requests. Another line may
+    /// describe the same request. The known programs give every request a duration.
+    pub fn is_failure_event(&self) -> bool {
+        self.lacks_duration()
+            && self.log.program.name.is_empty()
+            && !self.text(Part::Time).is_empty()
+            && matches!(
+                values::parse_status(self.text(Part::Status)),
+                Some(500..600)
+            )
+    }
+
+    /// Returns whether the format has a duration, but the line has no cell for it.
+    fn lacks_duration(&self) -> bool {
+        let is_absent = |part: Part| self.cells[part as usize].is_none();
+        is_absent(Part::Latency)
+            && is_absent(Part::Service)
+            && self.log.fields.main_duration().is_some()
+    }
+
     /// Fills in this entry from `record`. Returns whether that is a request to a server.
     fn read(&mut self, record: &'a str, scratch: &'a mut Scratch) -> Result<bool, ParseError> {
         let log = self.log;
@@ -192,13 +212,10 @@ impl<'a> Entry<'a> {
             return Ok(false);
         }
 
-        let is_absent = |part: Part| self.cells[part as usize].is_none();
         let lacks_status = fields[Part::Status]
             .as_ref()
-            .filter(|_| is_absent(Part::Status));
-        let lacks_duration = fields
-            .main_duration()
-            .filter(|_| is_absent(Part::Latency) && is_absent(Part::Service));
+            .filter(|_| self.cells[Part::Status as usize].is_none());
+        let lacks_duration = fields.main_duration().filter(|_| self.lacks_duration());
         if !self.log.syntax.has_events() {
             return match lacks_status.or(lacks_duration) {
                 Some(field) => Err(BadLine::MissingField {
@@ -206,6 +223,10 @@ impl<'a> Entry<'a> {
                 }),
                 None => Ok(true),
             };
+        }
+
+        if self.is_failure_event() {
+            return Ok(true);
         }
 
         // Some loggers give only errors a status.

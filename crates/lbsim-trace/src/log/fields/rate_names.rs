@@ -25,8 +25,25 @@ const RATE_TEXTS: [&str; 8] = [
 
 /// Words in the name of a rate that does not count all requests.
 const OTHER_WORDS: [&str; 15] = [
-    "error", "errors", "failed", "failures", "4xx", "5xx", "retries", "bytes", "bits", "kb", "mb",
-    "cpu", "tokens", "bucket", "quantile",
+    "error", "errors", "failed", "failure", "failures", "timeouts", "retries", "bytes", "bits",
+    "kb", "mb", "cpu", "tokens", "bucket", "quantile",
+];
+
+/// Words in the name of a label that divides requests by how they ended, such as Prometheus's `code` and `le`, Micrometer's
+/// `outcome` and `exception`, and Linkerd's `classification`.
+const OUTCOME_WORDS: [&str; 12] = [
+    "code",
+    "status",
+    "statuscode",
+    "outcome",
+    "result",
+    "success",
+    "error",
+    "failed",
+    "exception",
+    "classification",
+    "flags",
+    "le",
 ];
 
 /// Returns whether a field with this `name` may hold a rate or a count of requests.
@@ -45,18 +62,43 @@ pub fn is_named_as_count(name: &str) -> bool {
     matches!(&*joined, "count" | "requestcount" | "requestscount")
 }
 
-/// Returns whether `name` is that of a rate that does not count all requests, such as `Failures/s`.
+/// Returns whether `name` is that of a rate that does not count all requests, such as `Failures/s`, `HTTP 500` or a
+/// query that selects requests by their status.
 pub fn is_named_as_other_quantity(name: &str) -> bool {
-    let name = remove_labels(name);
-    let is_other = |word: &String| OTHER_WORDS.contains(&word.as_str());
+    let (name, labels) = split_labels(name);
     // The `_sum` of a histogram adds up durations.
-    name.contains("_sum[") || split_name(&name).iter().any(is_other)
+    name.contains("_sum[")
+        || split_name(&name).iter().any(|word| is_other_word(word))
+        || labels.iter().any(|label| selects_other_quantity(label))
+}
+
+/// Returns whether a lowercase `word` is one of [`OTHER_WORDS`], or a status such as `503` or `5xx`.
+fn is_other_word(word: &str) -> bool {
+    let is_status = matches!(
+        word.as_bytes(),
+        [b'2'..=b'5', b'x', b'x'] | [b'2'..=b'5', b'0'..=b'2', b'0'..=b'9']
+    );
+    is_status || OTHER_WORDS.contains(&word)
+}
+
+/// Returns whether a `label` such as `code=~"5.."` keeps only the requests with some outcomes, or names another metric.
+fn selects_other_quantity(label: &str) -> bool {
+    let (name, condition) = label.split_at(label.find(['=', '!']).unwrap_or(0));
+    if name.trim() == "__name__" {
+        return is_named_as_other_quantity(condition);
+    }
+
+    // Grafana writes the choice "All" as one of these.
+    let condition = condition.replace([' ', '"', '\''], "");
+    let keeps_all = matches!(&*condition, "=~.*" | "=~.+");
+    let is_outcome = |word: &String| OUTCOME_WORDS.contains(&word.as_str());
+    !keeps_all && split_name(name).iter().any(is_outcome)
 }
 
 /// Returns the time to which each value refers, if `name` shows it: a second for `req/s` or PromQL's `rate(...)`, and
 /// five minutes for `increase(...[5m])`.
 pub fn find_rate_period_ns(name: &str) -> Option<Nanos> {
-    let name = remove_labels(name);
+    let (name, _) = split_labels(name);
     if name.contains("rate(") || name.contains("increase(") {
         return find_period_of_query_ns(&name);
     }
@@ -96,17 +138,21 @@ fn find_period_of_query_ns(query: &str) -> Option<Nanos> {
     (range_ns > 0 && !rest.contains('[')).then_some(range_ns)
 }
 
-/// Removes the labels in braces from a query, because their values can be any text, as in `{path="/s"}`.
-fn remove_labels(name: &str) -> String {
+/// Splits a query into the labels in its braces and the rest, because their values can be any text, as in `{path="/s"}`.
+fn split_labels(name: &str) -> (String, Vec<String>) {
     let mut depth: u32 = 0;
     let mut rest = String::new();
+    let mut labels = String::new();
     for c in name.chars() {
         match c {
             '{' => depth += 1,
-            '}' => depth = depth.saturating_sub(1),
+            '}' => {
+                depth = depth.saturating_sub(1);
+                labels.push(',');
+            }
             _ if depth == 0 => rest.push(c),
-            _ => {}
+            _ => labels.push(c),
         }
     }
-    rest
+    (rest, labels.split(',').map(str::to_owned).collect())
 }
