@@ -174,6 +174,12 @@ fn a_limit_on_a_route_is_judged_with_the_sampling_error_of_that_route() {
 fn a_class_that_cannot_select_requests_is_refused_with_its_cause() {
     let sandbox = HEALTHY.sandbox();
     sandbox.write("bare.csv", "start_ms,latency_ms\n0,5\n900,7\n");
+    for (count, message) in [(100, "matches no request"), (101, "at most 100")] {
+        let class = |number| format!("[[requests]]\nname = 'c{number}'\npath = '/{number}/'\n");
+        let classes: String = (0..count).map(class).collect();
+        sandbox.write("many.toml", &format!("[[servers]]\n{classes}"));
+        sandbox.assert_rejects("run many.toml --trace a.csv --servers 4", message);
+    }
     for (options, message) in [
         ("--set requests.1.path=/Search", "with its case"),
         ("--set requests.1.path=/product/1", "shorter prefix"),
@@ -307,11 +313,17 @@ fn the_errors_of_the_log_miss_only_a_stated_limit() {
         ("--slo errors=6%", 0),
         ("--slo errors=4%", 1),
         ("--slo success_rate=99%", 1),
+        ("--slo errors=700", 0),
+        ("--slo errors=500", 1),
+        ("--slo ok=11700", 1),
+        ("--slo goodput_per_s=97", 1),
+        ("--slo search.errors=500", 1),
         ("--slo errors=20% --timeout 250ms", 0),
         ("--slo errors=6% --timeout 250ms", 1),
         ("--slo product.error_rate=1%", 0),
         ("--slo search.error_rate=20%", 1),
         ("--set expect.error_rate=<=4%", 1),
+        ("--set expect.errors=<=1", 1),
     ] {
         let (code, screen) = gate(&sandbox, &format!("routes.toml {options}"));
         assert_eq!(code, expected, "{options}: {screen}");
@@ -321,5 +333,6 @@ fn the_errors_of_the_log_miss_only_a_stated_limit() {
             "{screen}"
         );
         assert_contains(&screen, &["% (status 500)"]);
+        assert!(!screen.contains("--why"), "{screen}");
     }
 }

@@ -19,6 +19,7 @@ pub fn describe(assertion: &Assertion) -> Text {
         is_censored,
         no_response,
         distrust,
+        is_refuted_by_log,
         pass,
     } = assertion;
     let mean = mean.map_or("unknown".to_owned(), number::plain);
@@ -32,6 +33,7 @@ pub fn describe(assertion: &Assertion) -> Text {
     };
     let doubt = distrust.map(|distrust| format!(", but unreliable: {}", distrust.name()));
     let remark = match &doubt {
+        _ if *is_refuted_by_log => ", plus the errors in the log",
         Some(doubt) if no_response.is_none() => doubt,
         _ => remark,
     };

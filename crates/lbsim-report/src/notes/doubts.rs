@@ -52,9 +52,6 @@ pub(crate) fn describe_doubt(doubt: Doubt) -> Text {
 /// Returns the cause and the advice without a final period. Most causes also have a warning with the details.
 const fn describe_distrust(distrust: Distrust) -> &'static str {
     match distrust {
-        Distrust::LoggedErrors => {
-            "the log has too many responses with status 500. Repair the application, or raise the limit"
-        }
         Distrust::QueueInLog => {
             "the logged times include queueing. Set `workload.arrivals.trace.workers` if one server wrote the log, \
              and otherwise `server`"

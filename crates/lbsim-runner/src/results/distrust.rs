@@ -6,7 +6,7 @@ use sim_core::metrics::{Metric, MetricId};
 use sim_core::model::failure::RequestOutcome;
 
 use super::Point;
-use super::slo::{IncidentRule, Limit};
+use super::slo::Limit;
 use crate::study::{DefaultWorkers, Expectation};
 
 /// The largest share of the requests that may contradict the stated workers. In a real
@@ -20,8 +20,6 @@ const MIN_REQUESTS_BEYOND_LIMIT: f64 = 3.0;
 /// A reason not to rely on the results of a point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Distrust {
-    /// The errors of the application in the log break a stated limit. This reason alone makes a verdict `missed`.
-    LoggedErrors,
     /// The logged times include queueing, which cannot be subtracted because the log names no servers.
     QueueInLog,
     /// The requests of the log went to several backends, but are replayed on one fleet.
@@ -57,7 +55,6 @@ impl Distrust {
     /// Returns a few words that name the reason in a verdict.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::LoggedErrors => "errors in the log",
             Self::QueueInLog => "queueing in the log",
             Self::SeveralBackends => "several backends",
             Self::StreamedResponses => "streamed responses",
@@ -103,18 +100,7 @@ pub fn find_equal_timeouts(scenario: &Scenario) -> [bool; 2] {
 impl Point {
     /// Lists the reasons not to rely on a verdict on the SLO, in the order in which the user should address them.
     pub fn list_distrust(&self) -> Vec<Distrust> {
-        let simulated = match self.incident_rule() {
-            Some(IncidentRule::Afterward) => MetricId::AfterwardErrorRate,
-            _ => MetricId::ErrorRate,
-        };
-        let is_refuted = self
-            .study
-            .slo
-            .bounds()
-            .iter()
-            .any(|bound| self.is_refuted_by_log(bound, simulated));
-        let mut found = Vec::from_iter(is_refuted.then_some(Distrust::LoggedErrors));
-        found.extend(self.list_distrust_of_all_values());
+        let mut found = self.list_distrust_of_all_values();
         found.extend(
             self.limits_too_few_requests()
                 .then_some(Distrust::FewRequests),
@@ -125,9 +111,7 @@ impl Point {
     /// Returns the first reason not to rely on the value over the whole run that `bound` limits.
     pub fn find_distrust_of(&self, bound: &Expectation) -> Option<Distrust> {
         let metric = bound.metric;
-        if self.is_refuted_by_log(bound, MetricId::ErrorRate) {
-            Some(Distrust::LoggedErrors)
-        } else if let Some(distrust) = self.list_distrust_of_all_values().first() {
+        if let Some(distrust) = self.list_distrust_of_all_values().first() {
             Some(*distrust)
         } else if self.cannot_limit(metric) {
             Some(Distrust::FewRequests)
@@ -166,37 +150,6 @@ impl Point {
         add_if(self.has_racing_timeouts(), Distrust::EqualTimeouts);
         add_if(self.is_overloaded_by_setup(), Distrust::OverloadedBaseline);
         found
-    }
-
-    /// Returns whether `bound` limits the error rate, and is missed because of the responses with status 500 in the replayed
-    /// log. These are the application's own errors, which a replay leaves out. They add to the metric `simulated`.
-    fn is_refuted_by_log(&self, bound: &Expectation, simulated: MetricId) -> bool {
-        let accepts = |rate: f64| match (bound.metric.id, bound.comparison.is_upper_bound()) {
-            (MetricId::ErrorRate, true) => bound.accepts(rate),
-            (MetricId::SuccessRate, false) => bound.accepts(1.0 - rate),
-            _ => true,
-        };
-        let Some(log) = self
-            .study
-            .trace_summary
-            .as_ref()
-            .filter(|_| !bound.is_off())
-        else {
-            return false;
-        };
-
-        let class = bound.metric.scope;
-        let mut classes = self
-            .scenario
-            .kind_names()
-            .filter(|_| self.scenario.has_kinds_by_path());
-        let logged = log.find_error_rate(classes.position(|name| Some(name) == class));
-        let simulated = self.observed(class.map_or(simulated.into(), |class| {
-            MetricId::ErrorRate.in_scope(class)
-        }));
-        logged > 0.0
-            && (!accepts(logged)
-                || accepts(simulated) && !accepts(logged + (1.0 - logged) * simulated))
     }
 
     /// Returns the route of the log whose requests slow each other down, if the point has more traffic than the log. A

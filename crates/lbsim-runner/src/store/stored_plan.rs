@@ -4,6 +4,7 @@
 //! therefore stored with all its keys, and with the ID under which the journals have its runs.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use rayon::prelude::*;
@@ -79,6 +80,8 @@ struct StoredPoint {
     /// The key of the replayed log in [`FileRecords::trace_summaries`].
     trace: Option<String>,
     default_workers: Option<DefaultWorkers>,
+    #[serde(default, skip_serializing_if = "Range::is_empty")]
+    logged_groups: Range<usize>,
     audit: Arc<SettingsAudit>,
     /// The key of the rest of `audit` in [`StoredPlan::settings`].
     settings: String,
@@ -397,6 +400,7 @@ impl StoredPoint {
             expect: study.expect.iter().map(StoredBound::new).collect(),
             trace: trace.map(|(key, _)| key.clone()),
             default_workers: study.default_workers,
+            logged_groups: study.logged_groups.clone(),
             audit: Arc::clone(&point.audit),
             settings: value_digest(&point.audit.settings),
         }
@@ -418,6 +422,7 @@ impl StoredPoint {
             scenarios: vec![Arc::clone(scenario)],
             trace_summary: summary.cloned().map(Arc::new),
             default_workers: self.default_workers,
+            logged_groups: self.logged_groups.clone(),
             expect: Vec::new(),
             slo: StatedSlo::default(),
             replications: stage.replications,

@@ -1,7 +1,7 @@
 //! Gives a scenario the servers of the log that it replays: their workers, unless the scenario states them,
 //! and also their number, for the run that checks the replay against the log.
 
-use lbsim_trace::{LoggedFleet, Summary};
+use lbsim_trace::LoggedFleet;
 use serde::{Deserialize, Serialize};
 use sim_core::config::{Scenario, ServerGroup};
 use sim_core::model::trace::TRACE_KEY;
@@ -77,21 +77,18 @@ pub(crate) fn fill_workers(document: &mut Document, fleet: &LoggedFleet) -> Opti
     is_used.then_some(workers)
 }
 
-/// Returns `document` changed so that its latency should equal that of its `log`: it replays the whole log
-/// once, at the log's speed, on the log's number of servers, and without faults. `scenario` must have been
-/// resolved from `document`. Returns `None` if the log lacks the servers or the latency.
-pub(crate) fn derive_log_check(
-    document: &Document,
-    scenario: &Scenario,
-    log: &Summary,
-) -> Option<Document> {
+/// Returns `document` changed so that its latency should equal that of its log: it replays the whole log
+/// once, at the log's speed, on the log's number of servers, and without faults. `study` must have been
+/// resolved from `document`. Returns `None` if there is no log, or if it lacks the servers or the latency.
+pub(crate) fn derive_log_check(document: &Document, study: &Study) -> Option<Document> {
+    let log = study.trace_summary.as_ref()?;
     let (servers, _) = log.fleet.servers.zip(log.fleet.latency)?;
 
     let trace_keys = ["scale_rate", "scale_service_time", "loop", "length"];
     let mut keys = trace_keys.map(|key| join(TRACE_KEY, key)).to_vec();
     keys.extend([FAULTS, "duration", "warmup"].map(str::to_owned));
     // One group then gets the logged speeds. Only the user can say which of several groups have them.
-    let scenario = restore_stated_groups(document, scenario);
+    let scenario = restore_stated_groups(study.first(), study.logged_groups.clone());
     if log.speeds.list().is_empty() || scenario.primary_groups().count() == 1 {
         keys.extend(expand_index(document.root(), "servers.N.speed"));
     }

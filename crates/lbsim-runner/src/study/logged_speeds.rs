@@ -13,14 +13,15 @@ use super::{Document, assign};
 use crate::util::error::ConfigResult;
 
 /// Moves some of the primary servers to new groups, so that the fleet has the share of slow and fast servers that its `log`
-/// has. `scenario` must have been resolved from `document`. Returns whether that has changed.
+/// has. `scenario` must have been resolved from `document`. Returns the indices of the new groups, which follow the
+/// group that they come from, so that all other servers keep their IDs.
 ///
 /// Stated speeds of the primary servers win. Fails if it is unclear which servers have which speed.
 pub(super) fn fill_speeds(
     document: &mut Document,
     scenario: &Scenario,
     log: &Summary,
-) -> ConfigResult<bool> {
+) -> ConfigResult<Range<usize>> {
     let mut groups = scenario.servers.clone();
     let source = find_source(&groups);
     let is_primary = |index: &usize| groups[*index].priority == groups[source].priority;
@@ -53,7 +54,7 @@ pub(super) fn fill_speeds(
     let speeds = log.speeds.list();
     let is_stated = |index: &usize| document.has(&format!("servers.{index}.speed"));
     let (Some(lowest), false) = (speeds.first(), primaries.iter().any(is_stated)) else {
-        return Ok(false);
+        return Ok(0..0);
     };
     if primaries.len() > 1 {
         return refuse(
@@ -82,14 +83,21 @@ pub(super) fn fill_speeds(
             groups.insert(source + 1, moved);
         }
     }
-    Ok(write_added_groups(document, &groups))
+
+    let start = source + 1;
+    let added = start..start + groups.len() - scenario.servers.len();
+    write_added_groups(document, &groups, added.clone());
+    Ok(added)
 }
 
-/// Writes the `groups` that [`fill_speeds`] has added to those of `document`. Returns whether there are any.
-pub(crate) fn write_added_groups(document: &mut Document, groups: &[ServerGroup]) -> bool {
-    let added = find_added(document, groups);
+/// Writes those of the `groups` that [`fill_speeds`] has `added` to `document`.
+pub(crate) fn write_added_groups(
+    document: &mut Document,
+    groups: &[ServerGroup],
+    added: Range<usize>,
+) {
     if added.is_empty() {
-        return false;
+        return;
     }
 
     let source = added.start - 1;
@@ -104,15 +112,10 @@ pub(crate) fn write_added_groups(document: &mut Document, groups: &[ServerGroup]
         tables.insert(index, table);
     }
     document.set([assign("servers", Value::List(tables))]);
-    true
 }
 
-/// Returns `scenario` with the groups of servers that its `document` states, by undoing [`fill_speeds`].
-pub(crate) fn restore_stated_groups<'s>(
-    document: &Document,
-    scenario: &'s Scenario,
-) -> Cow<'s, Scenario> {
-    let added = find_added(document, &scenario.servers);
+/// Returns `scenario` with the groups of servers that the user has stated, without those that [`fill_speeds`] has `added`.
+pub(crate) fn restore_stated_groups(scenario: &Scenario, added: Range<usize>) -> Cow<'_, Scenario> {
     let mut restored = Cow::Borrowed(scenario);
     for _ in added.clone() {
         let groups = &mut restored.to_mut().servers;
@@ -120,16 +123,6 @@ pub(crate) fn restore_stated_groups<'s>(
         combine(&mut groups[added.start - 1], &group, u32::saturating_add);
     }
     restored
-}
-
-/// Returns the indices of the `groups` that `document` does not state. They follow the group that they come from, so that
-/// all other servers keep their IDs.
-fn find_added(document: &Document, groups: &[ServerGroup]) -> Range<usize> {
-    let stated = document
-        .get("servers")
-        .map_or(groups.len(), |tables| tables.items().len());
-    let start = find_source(groups) + 1;
-    start..start + groups.len().saturating_sub(stated)
 }
 
 /// Returns the index of the first group of primary servers.
@@ -159,4 +152,20 @@ fn share_out(speeds: &[f64], logged: u32, total: u32) -> Vec<(f64, u32)> {
         counts.push((equal[0], count.max(is_slowest.into())));
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fleet_keeps_its_share_of_each_speed_and_at_least_one_slowest_server() {
+        for (speeds, total, expected) in [
+            (&[0.5, 0.5, 2.0][..], 20, &[(0.5, 4), (2.0, 2)][..]),
+            (&[0.5, 0.8], 4, &[(0.5, 1), (0.8, 0)]),
+            (&[2.0], 4, &[(2.0, 0)]),
+        ] {
+            assert_eq!(share_out(speeds, 10, total), expected);
+        }
+    }
 }
