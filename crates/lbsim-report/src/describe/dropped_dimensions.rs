@@ -1,11 +1,14 @@
 //! Finds the swept parameters that do not change a metric, so that its table and its chart need not
-//! repeat the same values.
+//! repeat the same values, and the points that have nothing to show.
+
+use std::collections::BTreeSet;
 
 use sim_core::metrics::Metric;
 
 use super::{common, labels};
-use crate::analysis::comparison::Dimension;
+use crate::analysis::comparison::{Dimension, Grid, find_blank_points};
 use crate::analysis::report::{Report, Row};
+use crate::format::text::Text;
 use crate::format::{join_with_and, metrics};
 
 /// The dimensions that the table or the chart of one metric leaves out. The first value of each
@@ -14,6 +17,10 @@ use crate::format::{join_with_and, metrics};
 pub struct DroppedDimensions<'r> {
     dimensions: Vec<&'r Dimension>,
     settled_points: Vec<usize>,
+    /// The points that are left out because they [hold nothing](find_blank_points).
+    blank_points: BTreeSet<usize>,
+    /// What the reader must know about the `blank_points`.
+    blank_remarks: Vec<String>,
 }
 
 impl<'r> DroppedDimensions<'r> {
@@ -24,21 +31,41 @@ impl<'r> DroppedDimensions<'r> {
     /// only a bound or has failed runs, because the true values may then differ, or if the grid has no
     /// columns.
     pub fn find(report: &'r Report, metric: &Metric) -> Self {
-        Self::find_beside(report, metric, |_| ())
+        Self::find_beside(report, metric, |_| (), |_| false)
     }
 
     /// Like [`Self::find`], for a table with further columns. `other_cells` returns what these columns show about
-    /// a row, which must be equal too.
+    /// a row, which must be equal too, and `has_other_cells` whether that is worth a row.
     pub fn find_beside<T: PartialEq>(
         report: &'r Report,
         metric: &Metric,
         other_cells: impl Fn(&Row) -> T,
+        has_other_cells: impl Fn(&Row) -> bool,
     ) -> Self {
+        let mut dropped = Self {
+            dimensions: Self::find_dimensions(report, metric, other_cells),
+            ..Self::default()
+        };
+        dropped.settled_points = dropped.find_settled_points(report);
+
+        let mut kept: Vec<_> = report.grid.rows.iter().collect();
+        kept.retain(|dimension| !dropped.contains(dimension));
+        let rows = report.grid.groups_by(&kept);
+        dropped.blank_points = find_blank_points(report, metric, rows, has_other_cells);
+        dropped.blank_remarks = dropped.describe_blanks(report, metric);
+        dropped
+    }
+
+    fn find_dimensions<T: PartialEq>(
+        report: &'r Report,
+        metric: &Metric,
+        other_cells: impl Fn(&Row) -> T,
+    ) -> Vec<&'r Dimension> {
         let grid = &report.grid;
         let is_measured =
             |row: &Row| row.failed_runs == 0 && row.cell(metric).is_none_or(|cell| cell.is_final());
         if grid.columns.is_none() || !report.rows.iter().all(is_measured) {
-            return Self::default();
+            return Vec::new();
         }
 
         let appearance = |point: &usize| {
@@ -62,13 +89,27 @@ impl<'r> DroppedDimensions<'r> {
                 dimensions.push(dimension);
             }
         }
+        dimensions
+    }
 
-        let mut dropped = Self {
-            dimensions,
-            settled_points: Vec::new(),
-        };
-        dropped.settled_points = dropped.find_settled_points(report);
-        dropped
+    /// Says what the blank points hold, except that a point without a fault has no value, which is no surprise.
+    fn describe_blanks(&self, report: &Report, metric: &Metric) -> Vec<String> {
+        let controls = report.find_controls();
+        let mut remarks = Vec::new();
+
+        let has_value = |point: &usize| report.rows[*point].cell(metric).is_some();
+        if self.blank_points.intersection(&controls).any(has_value) {
+            let are_all = controls.is_subset(&self.blank_points);
+            let cases = if are_all { "" } else { " in the other cases" };
+            remarks.push(format!("0{cases} without a fault"));
+        }
+
+        let others: Vec<usize> = self.blank_points.difference(&controls).copied().collect();
+        if !others.is_empty() {
+            let names = Text::join_truncated(&labels::points(report, &others));
+            remarks.push(format!("no value for {}", names.to_plain()));
+        }
+        remarks
     }
 
     /// Computes [`Self::settled_points`].
@@ -99,18 +140,36 @@ impl<'r> DroppedDimensions<'r> {
             .any(|dropped| dropped.key == dimension.key)
     }
 
-    /// Returns whether `point` is shown, because it has the first value of each dropped dimension.
+    /// Returns whether `point` is shown, because it has the first value of each dropped dimension and is not blank.
     pub fn keeps_point(&self, point: usize) -> bool {
-        self.dimensions
-            .iter()
-            .all(|dropped| dropped.positions[point] == 0)
+        let is_first = |dropped: &&Dimension| dropped.positions[point] == 0;
+        self.dimensions.iter().all(is_first) && !self.omits_as_blank(point)
     }
 
-    /// Returns a remark such as `the same for every policy`, or `None` if nothing is left out.
-    pub fn describe(&self, report: &Report) -> Option<String> {
+    /// Returns whether `point` is left out because it holds nothing.
+    pub fn omits_as_blank(&self, point: usize) -> bool {
+        self.blank_points.contains(&point)
+    }
+
+    /// Returns the rows of `grid` that have a point to show.
+    pub fn list_rows<'g>(&self, grid: &'g Grid) -> Vec<&'g [Option<usize>]> {
+        let mut rows: Vec<_> = grid.cells.iter().map(Vec::as_slice).collect();
+        rows.retain(|row| row.iter().flatten().any(|point| self.keeps_point(*point)));
+        rows
+    }
+
+    /// Returns the dimensions that are left out.
+    pub fn dimensions(&self) -> &[&'r Dimension] {
+        &self.dimensions
+    }
+
+    /// Returns the remarks on what is left out, such as `the same for every policy`.
+    pub fn describe(&self, report: &Report) -> Vec<String> {
         let name = |dimension: &&Dimension| labels::singular_axis(report, dimension);
         let names: Vec<String> = self.dimensions.iter().map(name).collect();
-        (!names.is_empty()).then(|| format!("the same for every {}", join_with_and(&names)))
+        let copies =
+            (!names.is_empty()).then(|| format!("the same for every {}", join_with_and(&names)));
+        [Vec::from_iter(copies), self.blank_remarks.clone()].concat()
     }
 }
 
@@ -126,7 +185,7 @@ mod tests {
         let csv = format!("{header},latency_ms_p99,success_rate,unfinished_ms_min {runs}");
         let report = Report::new(&results_from_csv(&csv.replace(' ', "\n")));
         let dropped = DroppedDimensions::find(&report, MetricId::LatencyMsP99.metric());
-        dropped.describe(&report).unwrap_or_default()
+        dropped.describe(&report).join("; ")
     }
 
     #[test]

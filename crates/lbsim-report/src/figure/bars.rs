@@ -1,5 +1,6 @@
 //! Draws a bar chart. The bars are horizontal, so that long labels fit without being rotated.
 
+use super::names::{MAX_LABEL_WIDTH, isolate, wrap};
 use super::palette::Stroke;
 use super::scale::Scale;
 use super::svg::{
@@ -60,7 +61,8 @@ impl BarChart {
             .groups
             .iter()
             .flat_map(|group| &group.bars)
-            .map(|bar| text_width(&bar.label))
+            .flat_map(|bar| wrap(&bar.label, MAX_LABEL_WIDTH))
+            .map(|line| text_width(&line))
             .fold(0.0, f64::max);
         let left = -label_width - 2.0 * CHARACTER_WIDTH;
 
@@ -69,14 +71,21 @@ impl BarChart {
         let mut y = 0.0;
         for group in &self.groups {
             if !group.title.is_empty() {
-                y += ROW_HEIGHT + GROUP_GAP;
-                bars.label((left, y - TITLE_RISE), BOLD, &group.title);
-                right = right.max(left + BOLD_WIDTH_FACTOR * text_width(&group.title));
+                y += ROW_HEIGHT + GROUP_GAP - LINE_HEIGHT;
+                for line in wrap(&group.title, (right - left) / BOLD_WIDTH_FACTOR) {
+                    y += LINE_HEIGHT;
+                    bars.label((left, y - TITLE_RISE), BOLD, &isolate(&line));
+                }
             }
             for bar in &group.bars {
-                let bar_right = self.draw_bar(&mut bars, bar, y + ROW_HEIGHT / 2.0);
-                right = right.max(bar_right);
-                y += ROW_HEIGHT;
+                let center_y = y + ROW_HEIGHT / 2.0;
+                y += ROW_HEIGHT - LINE_HEIGHT;
+                for line in wrap(&bar.label, MAX_LABEL_WIDTH) {
+                    y += LINE_HEIGHT;
+                    let baseline_y = y - ROW_HEIGHT / 2.0 + 4.0;
+                    bars.text((-CHARACTER_WIDTH, baseline_y), END, &isolate(&line));
+                }
+                right = right.max(self.draw_bar(&mut bars, bar, center_y));
             }
         }
 
@@ -124,7 +133,6 @@ impl BarChart {
 
     /// Draws a bar that is vertically centered on `y`. Returns the x at which its text ends.
     fn draw_bar(&self, canvas: &mut Canvas, bar: &Bar, y: f64) -> f64 {
-        canvas.text((-CHARACTER_WIDTH, y + 4.0), END, &bar.label);
         let zero = self.to_x(0.0);
         let mut end = zero;
         if let Some(value) = bar.value {

@@ -17,7 +17,7 @@ pub(super) enum Chart {
 pub(super) struct Figure {
     pub chart: Chart,
     pub notes: Vec<String>,
-    /// Whether the chart has only zeros. The HTML report omits such a chart.
+    /// Whether the chart has only zeros. Such a chart is left out.
     pub is_trivial: bool,
 }
 

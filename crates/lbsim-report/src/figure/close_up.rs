@@ -1,109 +1,266 @@
-//! Enlarges the part of a chart over time in which a short incident occurs.
+//! Draws the *close-ups* of a short incident. They show what the downtime counts: the share of the requests that
+//! fail, and the share that is too slow, with the outages of each point above the plot.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 
-use sim_core::metrics::incident::{IncidentResult, Timeline};
-use sim_core::util::time::{Nanos, seconds};
+use sim_core::model::slo_limit::SloLimit;
+use sim_core::util::format::unique;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
 
-use super::lines::{LineChart, Sample};
+use super::bad_shares::{BadShare, coarsen, list_error_shares, list_slow_shares};
+use super::chart::{Chart, Figure};
+use super::lines::{Line, LineChart, LineKind, Sample, Span};
+use super::palette::Stroke;
 use super::scale::Scale;
+use super::timeline::{Quantity, Series, TIME_AXIS, Timelines, extent, list_faults};
+use crate::describe::common;
+use crate::format::{metrics, number};
 
 /// An incident gets a close-up if it fills less than this share of the time axis. The axis has about
 /// five ticks, so the reader could not tell when a shorter incident starts and ends.
 const MAX_SHARE_OF_AXIS: f64 = 0.2;
-/// An interval belongs to the incident if its error rate is at least that of the worst interval, divided
-/// by this factor. Lower rates are barely visible in the chart, and a healthy fleet can cause them too.
+/// Without an outage, the incident is the time in which the error rate is at least its peak, divided by this factor.
+/// Lower rates are barely visible in the chart, and a healthy fleet can cause them too.
 const MAX_FACTOR_BELOW_PEAK: f64 = 10.0;
-/// A close-up shows at least this many intervals on each side of the incident, so that the reader
-/// sees the normal level.
-const MIN_MARGIN_INTERVALS: Nanos = 2;
+/// A close-up shows at least this much time on each side of the incident, so that the reader sees the normal level.
+const MIN_MARGIN_NS: Nanos = 50 * MILLISECOND;
+/// A line of a close-up has at most about this many values. With more, each would have too few requests.
+const MAX_VALUES: f64 = 20.0;
 
-/// Returns the start and the end of the close-up of `runs`, in seconds, for a time axis that spans
-/// `axis_s`. Returns `None` if the runs have neither outages nor errors, or if these are not short.
+/// The requests whose share a close-up shows.
+#[derive(Clone, Copy, PartialEq)]
+enum BadRequests {
+    Failed,
+    /// The requests that exceed the limit on the percentile which allows this fraction of slow requests.
+    Slow {
+        budget: f64,
+    },
+}
+
+impl BadRequests {
+    /// Returns the index and the latency of the strictest limit that makes such requests too slow in `series`.
+    fn find_latency_limit(self, series: Series<'_>) -> Option<(usize, Nanos)> {
+        let mut limits = Vec::new();
+        for (index, limit) in series.median_run().limits.iter().enumerate() {
+            if let SloLimit::Percentile { limit_ns, .. } = *limit
+                && limit.budget().map(|budget| Self::Slow { budget }) == Some(self)
+            {
+                limits.push((index, limit_ns));
+            }
+        }
+        limits.into_iter().min_by_key(|(_, limit_ns)| *limit_ns)
+    }
+
+    fn list_shares(self, series: Series<'_>) -> Vec<BadShare> {
+        let (run, scenario) = (series.median_run(), &series.0.scenario);
+        match self.find_latency_limit(series) {
+            _ if self == Self::Failed => list_error_shares(run, scenario),
+            Some((limit, _)) => list_slow_shares(run, scenario, limit),
+            None => Vec::new(),
+        }
+    }
+
+    /// Returns for how long such requests exceed their budget during the outages of `series`.
+    fn measure_downtime_ns(self, series: Series<'_>) -> Nanos {
+        let limit_percent = match self {
+            Self::Failed => series.downtime_limit(Quantity::ErrorPercent),
+            Self::Slow { budget } => Some(100.0 * budget),
+        };
+        let mut shares = coarsen(&self.list_shares(series), 0);
+        shares.retain(|share| {
+            share.is_outage && limit_percent.is_some() && share.percent() > limit_percent
+        });
+        shares.iter().map(BadShare::length_ns).sum()
+    }
+}
+
+/// Returns the close-ups, starting with the one that explains the most downtime. There are none if the incident
+/// is long enough to read in the charts of the whole run.
+pub(super) fn chart_close_ups(timelines: &Timelines<'_>) -> Vec<Figure> {
+    let mut outages_ns = Vec::new();
+    let mut errors = Vec::new();
+    let mut kinds = vec![BadRequests::Failed];
+    for series in timelines.series() {
+        let run = series.median_run();
+        outages_ns.extend(run.outages_ns.iter().filter(|it| !it.is_empty()).cloned());
+        errors.extend(BadRequests::Failed.list_shares(series));
+        for limit in &run.limits {
+            if let SloLimit::Percentile { .. } = limit {
+                kinds.extend(limit.budget().map(|budget| BadRequests::Slow { budget }));
+            }
+        }
+    }
+    if outages_ns.is_empty() {
+        outages_ns = list_failing_times_ns(&errors);
+    }
+    let Some(window_s) = find_window_s(&outages_ns, timelines.time_axis().1) else {
+        return Vec::new();
+    };
+
+    let measure_downtime_ns = |kind: &BadRequests| -> Nanos {
+        let all = timelines.series();
+        all.map(|series| kind.measure_downtime_ns(series)).sum()
+    };
+    let mut kinds = unique(kinds.into_iter());
+    kinds.retain(|kind| *kind == BadRequests::Failed || measure_downtime_ns(kind) > 0);
+    kinds.sort_by_cached_key(|kind| Reverse(measure_downtime_ns(kind)));
+
+    let close_up = CloseUp {
+        timelines,
+        window_s,
+    };
+    kinds.into_iter().map(|kind| close_up.chart(kind)).collect()
+}
+
+/// Lists the times in which the error rate is close to the highest of all `errors`.
+fn list_failing_times_ns(errors: &[BadShare]) -> Vec<Range<Nanos>> {
+    let percents = errors.iter().filter_map(BadShare::percent);
+    let peak = percents.fold(0.0, f64::max);
+    let failing = errors
+        .iter()
+        .filter(|share| peak > 0.0 && share.percent() >= Some(peak / MAX_FACTOR_BELOW_PEAK));
+    failing.map(|share| share.time_ns.clone()).collect()
+}
+
+/// Returns the start and the end of the close-up of `times_ns`, in seconds, for a time axis that spans
+/// `axis_s`. Returns `None` if there are no times, or if they are not close together.
 ///
-/// The incident fills up to half of the close-up, unless the axis ends near it.
-pub(super) fn find_window_s(runs: &[&IncidentResult], axis_s: [f64; 2]) -> Option<[f64; 2]> {
-    let incident_ns = find_incident_ns(runs)?;
-    let length_ns = incident_ns.end - incident_ns.start;
+/// The times fill up to half of the close-up, unless the axis ends near them.
+fn find_window_s(times_ns: &[Range<Nanos>], axis_s: [f64; 2]) -> Option<[f64; 2]> {
+    let first_ns = times_ns.iter().map(|time| time.start).min()?;
+    let last_ns = times_ns.iter().map(|time| time.end).max()?;
+    let length_ns = last_ns - first_ns;
     let [start_s, end_s] = axis_s;
     if seconds(length_ns) >= MAX_SHARE_OF_AXIS * (end_s - start_s) {
         return None;
     }
 
-    let interval_ns = runs.iter().map(|run| run.timeline.interval_ns).max()?;
-    let margin_ns = (length_ns / 2).max(MIN_MARGIN_INTERVALS * interval_ns);
+    let margin_ns = (length_ns / 2).max(MIN_MARGIN_NS);
     Some([
-        start_s.max(seconds(incident_ns.start.saturating_sub(margin_ns))),
-        end_s.min(seconds(incident_ns.end + margin_ns)),
+        start_s.max(seconds(first_ns.saturating_sub(margin_ns))),
+        end_s.min(seconds(last_ns + margin_ns)),
     ])
 }
 
-/// Returns the shortest period that contains the outages of all `runs`, and their intervals with
-/// many errors.
-fn find_incident_ns(runs: &[&IncidentResult]) -> Option<Range<Nanos>> {
-    let failing_intervals: Vec<_> = runs
-        .iter()
-        .flat_map(|run| list_failing_intervals(&run.timeline))
-        .collect();
-    let error_rates = failing_intervals.iter().map(|interval| interval.error_rate);
-    let peak_error_rate = error_rates.fold(0.0, f64::max);
+/// The part of the `timelines` between the times `window_s`.
+struct CloseUp<'t> {
+    timelines: &'t Timelines<'t>,
+    window_s: [f64; 2],
+}
 
-    let mut periods_ns = Vec::new();
-    for run in runs {
-        periods_ns.extend(&run.outages_ns);
-    }
-    for interval in &failing_intervals {
-        if interval.error_rate >= peak_error_rate / MAX_FACTOR_BELOW_PEAK {
-            periods_ns.push(&interval.period_ns);
+impl CloseUp<'_> {
+    fn chart(&self, kind: BadRequests) -> Figure {
+        let Timelines { overlay, plots } = self.timelines;
+        let [from_s, to_s] = self.window_s;
+        let min_length_ns = ((to_s - from_s) / MAX_VALUES * SECOND as f64) as Nanos;
+
+        let mut has_bad_requests = false;
+        let facets = overlay.facets(plots, |points| {
+            let mut lines = Vec::new();
+            let longest = self.timelines.find_longest(points);
+            let mut spans = list_faults(&longest.0.scenario, self.window_s);
+            for &point in points {
+                let shares = coarsen(&kind.list_shares(self.series(point)), min_length_ns);
+                let samples: Vec<_> = shares.iter().flat_map(BadShare::to_samples).collect();
+                let visible = crop_steps(&samples, self.window_s);
+                has_bad_requests |= visible.iter().any(|sample| sample.y > Some(0.0));
+                if !visible.is_empty() {
+                    lines.push(overlay.line(point, LineKind::Plain, visible));
+                }
+                spans.extend(self.mark_outages(point));
+            }
+            lines.extend(self.limit_lines(kind, points));
+            (lines, spans)
+        });
+
+        let (name, axis_title) = match kind {
+            BadRequests::Failed => ("error rate", "error rate (%)"),
+            BadRequests::Slow { .. } => ("slow requests", "slow requests (%)"),
+        };
+        let chart = LineChart {
+            title: format!("close-up: {name} by time of arrival"),
+            x: Scale::between(TIME_AXIS, from_s, to_s),
+            y: Scale::linear(axis_title, 0.0, extent(&facets)[1]),
+            facets,
+        };
+        Figure {
+            is_trivial: !has_bad_requests,
+            ..Figure::new(Chart::Lines(chart), self.list_notes(kind))
         }
     }
 
-    let start_ns = periods_ns.iter().map(|period| period.start).min()?;
-    let end_ns = periods_ns.iter().map(|period| period.end).max()?;
-    Some(start_ns..end_ns)
-}
-
-/// An interval in which requests failed.
-struct FailingInterval {
-    period_ns: Range<Nanos>,
-    error_rate: f64,
-}
-
-fn list_failing_intervals(timeline: &Timeline) -> Vec<FailingInterval> {
-    let mut intervals = Vec::new();
-    let mut start_ns = timeline.start_ns;
-    for (&requests, &errors) in timeline.requests.iter().zip(&timeline.errors) {
-        let end_ns = start_ns + timeline.interval_ns;
-        if errors > 0 {
-            intervals.push(FailingInterval {
-                period_ns: start_ns..end_ns,
-                error_rate: errors as f64 / requests as f64,
-            });
-        }
-        start_ns = end_ns;
+    fn series(&self, point: usize) -> Series<'_> {
+        Series(&self.timelines.overlay.report.rows[point])
     }
-    intervals
-}
 
-/// Cuts `chart` to the times from `from_s` to `to_s`, and keeps its vertical axis.
-///
-/// Each line must be a single marker, or consist of horizontal steps with two samples each.
-pub(super) fn crop(chart: &mut LineChart, [from_s, to_s]: [f64; 2]) {
-    chart.title = format!("close-up: {}", chart.title);
-    chart.x = Scale::between(&chart.x.name, from_s, to_s);
+    /// Returns the bars of the outages of `point`, labeled with their total. Returns `None` without an incident.
+    fn mark_outages(&self, point: usize) -> Option<Span> {
+        let series = self.series(point);
+        let (row, run) = (series.0, series.median_run());
+        let downtime = metrics::format_downtime(
+            seconds(run.downtime_ns()),
+            row.downtime?.is_censored(),
+            row.missed_downtime_limit_s(),
+        );
 
-    for facet in chart.facets.0.iter_mut().flatten() {
-        for (_, range_s) in &mut facet.spans {
-            *range_s = range_s.map(|time_s| time_s.clamp(from_s, to_s));
+        let mut ranges = Vec::new();
+        for outage in run.outages_ns.iter().filter(|outage| !outage.is_empty()) {
+            ranges.push([outage.start, outage.end].map(seconds));
         }
-        facet.spans.retain(|(_, [start_s, end_s])| start_s < end_s);
+        if ranges.is_empty() {
+            ranges.push([seconds(run.start_ns); 2]);
+        }
+        Some(Span {
+            label: format!("downtime {downtime} s"),
+            ranges,
+            color: Some(self.timelines.overlay.stroke(point).color),
+        })
+    }
 
-        for line in &mut facet.lines {
-            line.samples = crop_steps(&line.samples, [from_s, to_s]);
+    fn limit_lines(&self, kind: BadRequests, points: &[usize]) -> Vec<Line> {
+        let ends_x = self.window_s;
+        match kind {
+            BadRequests::Failed => {
+                let quantity = Quantity::ErrorPercent;
+                self.timelines.limit_lines(points, quantity, ends_x)
+            }
+            BadRequests::Slow { budget } => {
+                vec![Line::level("limit", Stroke::LIMIT, ends_x, 100.0 * budget)]
+            }
         }
     }
+
+    fn list_notes(&self, kind: BadRequests) -> Vec<String> {
+        let all = || self.timelines.series();
+        let mut notes = Vec::from_iter(self.timelines.describe_selection());
+
+        if let BadRequests::Slow { budget } = kind {
+            let limits = all().filter_map(|series| kind.find_latency_limit(series));
+            let limits = limits.map(|(_, ns)| number::millis(ns as f64 / MILLISECOND as f64));
+            let value = common(limits).map_or_default(|limit| format!(", {limit}"));
+            let percentile = number::exact(100.0 * (1.0 - budget));
+            notes.push(format!(
+                "A request is slow if it exceeds the limit on the p{percentile}{value}."
+            ));
+        }
+
+        let note = "Only the colored bars count as downtime, because a few requests can exceed the limit by chance.";
+        if all().any(|series| series.0.downtime.is_some()) {
+            notes.push(note.to_owned());
+        }
+
+        if all().any(|series| series.0.incidents.len().is_multiple_of(2)) {
+            let note = "Each line is the worse of the two middle runs, whose mean downtime is in the table.";
+            notes.push(note.to_owned());
+        } else if all().any(|series| series.0.incidents.len() > 1) {
+            notes.push("Each line is the run with the median downtime.".to_owned());
+        }
+        notes
+    }
 }
 
+/// Cuts a line of horizontal steps, which have two samples each, to the times from `from_s` to `to_s`.
 fn crop_steps(samples: &[Sample], [from_s, to_s]: [f64; 2]) -> Vec<Sample> {
     let mut visible = Vec::new();
     for step in samples.chunks(2) {
@@ -119,60 +276,45 @@ fn crop_steps(samples: &[Sample], [from_s, to_s]: [f64; 2]) -> Vec<Sample> {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::util::time::SECOND;
-
     use super::*;
-
-    const AXIS_S: [f64; 2] = [0.0, 100.0];
-
-    /// Invents a run of 100 s with 1,000 req/s. `errors` has the failed requests of some seconds.
-    fn run(outages_s: &[[Nanos; 2]], errors: &[(usize, u64)]) -> IncidentResult {
-        let mut run = IncidentResult::default();
-        for [start_s, end_s] in outages_s {
-            run.outages_ns.push(start_s * SECOND..end_s * SECOND);
-        }
-        run.timeline.interval_ns = SECOND;
-        run.timeline.requests = vec![1000; 100];
-        run.timeline.errors = vec![0; 100];
-        for (second, count) in errors {
-            run.timeline.errors[*second] = *count;
-        }
-        run
-    }
 
     #[test]
     fn an_incident_below_a_fifth_of_the_axis_gets_a_close_up_with_margins() {
-        for (outages_s, expected) in [
+        for (outages_ms, expected) in [
             (&[][..], None),
-            (&[[40, 60]], None),
-            (&[[40, 59]], Some([30.5, 68.5])),
-            (&[[40, 41]], Some([38.0, 43.0])),
-            (&[[1, 11]], Some([0.0, 16.0])),
-            (&[[90, 100]], Some([85.0, 100.0])),
-            (&[[10, 11], [80, 81]], None),
+            (&[[40_000, 60_000]], None),
+            (&[[40_000, 59_000]], Some([30.5, 68.5])),
+            (&[[40_000, 40_010]], Some([39.95, 40.06])),
+            (&[[1_000, 11_000]], Some([0.0, 16.0])),
+            (&[[90_000, 100_000]], Some([85.0, 100.0])),
+            (&[[10_000, 11_000], [80_000, 81_000]], None),
         ] {
-            let window_s = find_window_s(&[&run(outages_s, &[])], AXIS_S);
-            assert_eq!(window_s, expected, "{outages_s:?}");
+            let to_ns = |[start, end]: &[Nanos; 2]| start * MILLISECOND..end * MILLISECOND;
+            let outages_ns: Vec<_> = outages_ms.iter().map(to_ns).collect();
+            let window_s = find_window_s(&outages_ns, [0.0, 100.0]);
+            assert_eq!(window_s, expected, "{outages_ms:?}");
         }
     }
 
     #[test]
-    fn the_close_up_contains_a_tenth_of_the_worst_error_rate_of_any_policy() {
-        for (later_errors, expected) in [(50, [5.0, 25.0]), (49, [8.0, 13.0])] {
-            let worse = run(&[], &[(10, 500)]);
-            let better = run(&[], &[(19, later_errors)]);
-            assert_eq!(find_window_s(&[&worse, &better], AXIS_S), Some(expected));
+    fn without_an_outage_the_close_up_contains_a_tenth_of_the_worst_error_rate() {
+        let study = crate::analysis::test_points::scenario("");
+        for (later_errors, expected) in [(50, 2), (49, 1)] {
+            let mut run = sim_core::metrics::incident::IncidentResult::default();
+            run.timeline.interval_ns = SECOND;
+            run.timeline.requests = vec![1_000; 3];
+            run.timeline.errors = vec![500, 0, later_errors];
+            let errors = list_error_shares(&run, study.first());
+            assert_eq!(list_failing_times_ns(&errors).len(), expected);
         }
     }
 
     #[test]
-    fn steps_and_markers_are_cut_at_the_ends_of_the_close_up() {
+    fn steps_are_cut_at_the_ends_of_the_close_up() {
         for (times_s, expected) in [
             (&[0., 2., 2., 4., 4., 6., 6., 8.][..], &[3., 4., 4., 5.][..]),
             (&[0.0, 8.0], &[3.0, 5.0]),
             (&[1.0, 3.0, 3.0, 5.0, 5.0, 7.0], &[3.0, 5.0]),
-            (&[4.0], &[4.0]),
-            (&[7.0], &[]),
         ] {
             let samples: Vec<_> = times_s.iter().map(|x| Sample::new(*x, None)).collect();
             let visible = crop_steps(&samples, [3.0, 5.0]);

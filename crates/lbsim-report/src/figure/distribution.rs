@@ -2,7 +2,7 @@
 
 use super::chart::{Chart, Figure};
 use super::lines::{LineChart, LineKind, Sample};
-use super::overlay::{MAX_PLOTS, Overlay};
+use super::overlay::{MAX_PLOTS, Overlay, find_compared};
 use super::scale::Scale;
 use crate::analysis::report::Report;
 
@@ -13,7 +13,10 @@ const SAME_LATENCY_FACTOR: f64 = 1.5;
 /// Returns a chart of the percentage of requests that exceed each latency. Returns `None` if the
 /// chart would need too many plots, or if the latency distributions are missing or nearly the same.
 pub(super) fn chart_distributions(report: &Report) -> Option<Figure> {
-    let overlay = Overlay::new(report, Some(report.grid.innermost()));
+    let overlay = Overlay::new(
+        report,
+        find_compared(report).or(Some(report.grid.innermost())),
+    );
     let groups = overlay.groups();
     let are_alike = report.rows.len() > 1 && !distributions_differ(report);
     if groups.len() > MAX_PLOTS || are_alike {

@@ -7,10 +7,11 @@ use super::lines::{
     Arrangement, FACET_SIZE, Facet, Frame, LegendEntry, Line, LineChart, MAX_COLUMNS, PAGE_WIDTH,
     PageLayout, PagePlot, PageRow, SWATCH_WIDTH, count_columns, draw_swatch,
 };
+use super::names::{MAX_LABEL_WIDTH, isolate, wrap};
 use super::svg::{
     BOLD_WIDTH_FACTOR, CHARACTER_WIDTH, Canvas, LINE_HEIGHT, PADDING, Panel, text_width,
 };
-use crate::format::{append_remarks, break_line, style};
+use crate::format::append_remarks;
 
 /// The height of a plot in pixels, unless its labels need more.
 const PLOT_HEIGHT: f64 = 260.0;
@@ -18,8 +19,8 @@ const PLOT_HEIGHT: f64 = 260.0;
 const MIN_PLOT_WIDTH: f64 = 150.0;
 /// The labels of a single plot get at least this many pixels, so that most charts of a report line up.
 const USUAL_LABEL_WIDTH: f64 = 290.0;
-/// A label continues on another line after this many characters.
-const MAX_LABEL_CHARACTERS: usize = 42;
+/// A plot widens up to this many pixels to keep each word of its titles on one line.
+const MAX_TITLE_WORD_WIDTH: f64 = 330.0;
 /// The distance from the edge of a plot to the text of a label, which leaves room for the swatch.
 const TEXT_INDENT: f64 = SWATCH_WIDTH + 2.0 * CHARACTER_WIDTH;
 
@@ -60,7 +61,7 @@ impl LabeledChart {
         for entry in self.legend(&layout) {
             if !entry.is_phone_only {
                 bottom += LINE_HEIGHT + 3.0;
-                right = right.max(entry.draw(&mut canvas, 0.0, bottom));
+                right = right.max(entry.draw(&mut canvas, 0.0, &mut bottom));
             }
         }
 
@@ -119,7 +120,9 @@ impl LabeledChart {
         let chart = &self.chart;
         let frame = |size| chart.frame(size).without_vertical_title();
         let plots_and_labels_width = PAGE_WIDTH - frame(FACET_SIZE).measure_vertical_axis();
-        let min_plot_width = self.measure_longest_title_word().max(MIN_PLOT_WIDTH);
+        let min_plot_width = self
+            .measure_longest_title_word()
+            .clamp(MIN_PLOT_WIDTH, MAX_TITLE_WORD_WIDTH);
 
         let mut max_columns = MAX_COLUMNS;
         loop {
@@ -151,8 +154,7 @@ impl LabeledChart {
         }
     }
 
-    /// Returns the width of the longest word above or below a plot, such as a scenario key. A title
-    /// can break only between words.
+    /// Returns the width of the longest word above or below a plot, such as a scenario key.
     fn measure_longest_title_word(&self) -> f64 {
         let plot_titles = self.chart.facets.iter().map(|facet| &facet.title);
         let titles = once(&self.chart.x.name).chain(plot_titles);
@@ -235,21 +237,22 @@ impl<'c> Label<'c> {
         let value = &*line.last_value;
         let mut texts = Vec::new();
         if !line.label.is_empty() {
-            let colon = if value.is_empty() { "" } else { ":" };
-            for part in break_line(&format!("{}{colon}", line.label), MAX_LABEL_CHARACTERS) {
-                texts.push((part, ""));
+            for part in wrap(&line.label, MAX_LABEL_WIDTH) {
+                texts.push((isolate(&part).into_owned(), ""));
             }
         }
 
         match texts.last_mut() {
             _ if value.is_empty() => {}
-            Some((name, bold))
-                if style::width(name) + style::width(value) < MAX_LABEL_CHARACTERS =>
-            {
-                name.push(' ');
+            Some((name, bold)) if text_width(&format!("{name}: {value}")) <= MAX_LABEL_WIDTH => {
+                name.push_str(": ");
                 *bold = value;
             }
-            _ => texts.push((String::new(), value)),
+            Some((name, _)) => {
+                name.push(':');
+                texts.push((String::new(), value));
+            }
+            None => texts.push((String::new(), value)),
         }
         Self { line, texts }
     }
@@ -404,6 +407,20 @@ mod tests {
             let lengths: Vec<_> = chart.lay_out().rows.iter().map(|row| row.len()).collect();
             assert_eq!(lengths, expected);
         }
+    }
+
+    #[test]
+    fn a_long_name_wraps_instead_of_shrinking_the_plot() {
+        let chart = build_chart("", &[vec!["W".repeat(130)]]);
+        assert!(chart.lay_out().label_width <= TEXT_INDENT + MAX_LABEL_WIDTH);
+    }
+
+    #[test]
+    fn a_name_that_runs_from_right_to_left_is_isolated_from_its_value() {
+        let mut line = Line::level("תל אביב 2", Stroke::NEUTRAL, [0.0, 1.0], 1.0);
+        line.last_value = "95 ms".to_owned();
+        let expected = [("\u{2068}תל אביב 2\u{2069}: ".to_owned(), "95 ms")];
+        assert_eq!(Label::new(&line).texts, expected);
     }
 
     /// A label is 17 pixels high.

@@ -7,7 +7,7 @@ use sim_core::util::format::unique;
 
 use super::lines::{Facet, Facets, Line, LineKind, Sample, Span};
 use super::palette::{DASHES, Stroke, shade, strokes};
-use crate::analysis::comparison::Dimension;
+use crate::analysis::comparison::{Dimension, are_policies_default};
 use crate::analysis::report::Report;
 use crate::describe::dropped_dimensions::DroppedDimensions;
 use crate::describe::labels;
@@ -54,17 +54,29 @@ impl<'a> Overlay<'a> {
     /// Creates the layout of a chart whose horizontal axis is the columns of the grid, so that what is
     /// compared shares a plot.
     ///
-    /// Of two dimensions, the one with more values gets the colors, which needs the fewest plots. In a tie, and among
+    /// Default policies get the colors only if the user has stated no other dimension. Otherwise, of two dimensions, the
+    /// one with more values gets the colors, which needs the fewest plots. In a tie, and among
     /// more dimensions, the colors go to the policy or the design, or else to other names, or else to a number. A second
     /// dimension gets dashes if the plot stays readable. The rest get separate plots.
     pub(super) fn for_curves(report: &'a Report, dropped: DroppedDimensions<'a>) -> Self {
         let mut plots: Vec<_> = report.grid.rows.iter().collect();
         plots.retain(|dimension| !dropped.contains(dimension));
 
-        let mut candidates = plots.clone();
+        // A dimension of which only one value is drawn starts the title of every plot.
+        let is_varied = |dimension: &&Dimension| {
+            let points = report.grid.points();
+            let drawn = points.filter(|point| dropped.keeps_point(*point));
+            unique(drawn.map(|point| dimension.positions[point])).len() > 1
+        };
+        plots.sort_by_key(is_varied);
+
+        let has_default_policies = are_policies_default(&report.inputs);
+        let mut candidates: Vec<_> = plots.iter().copied().filter(is_varied).collect();
+        let are_two = candidates.len() == 2;
         candidates.sort_by_key(|dimension| {
             Reverse((
-                (plots.len() == 2).then_some(dimension.values.len()),
+                !(dimension.is_policy() && has_default_policies),
+                are_two.then_some(dimension.values.len()),
                 dimension.is_alternative(),
                 dimension.numbers.is_none(),
                 dimension.values.len(),
@@ -91,13 +103,16 @@ impl<'a> Overlay<'a> {
     }
 
     /// Creates the layout of a bar chart, whose groups of bars take the place of plots. Also returns the
-    /// dimension in which the bars of a group differ, which is the innermost that is not `dropped`.
+    /// dimension in which the bars of a group differ, which is the [compared](find_compared) one, or else the
+    /// innermost that is not `dropped`.
     pub(super) fn for_bars(
         report: &'a Report,
         dropped: DroppedDimensions<'a>,
     ) -> (Self, &'a Dimension) {
         let mut plots: Vec<_> = report.grid.dimensions().collect();
         plots.retain(|dimension| !dropped.contains(dimension));
+        let compared = find_compared(report).map(|dimension| &dimension.key);
+        plots.sort_by_key(|dimension| Some(&dimension.key) == compared);
         let within = plots.pop().expect("some dimension always stays");
         let overlay = Self {
             report,
@@ -126,8 +141,8 @@ impl<'a> Overlay<'a> {
     }
 
     /// Returns whether the chart has more than one plot.
-    pub(super) const fn has_several_plots(&self) -> bool {
-        !self.plots.is_empty()
+    pub(super) fn has_several_plots(&self) -> bool {
+        self.groups().len() > 1
     }
 
     /// Returns the points of each plot.
@@ -136,6 +151,7 @@ impl<'a> Overlay<'a> {
         for points in &mut groups {
             points.retain(|point| self.dropped.keeps_point(*point));
         }
+        groups.retain(|points| !points.is_empty());
         groups
     }
 
@@ -199,9 +215,9 @@ impl<'a> Overlay<'a> {
     pub(super) fn facets(
         &self,
         groups: &[Vec<usize>],
-        draw: impl Fn(&[usize]) -> (Vec<Line>, Vec<Span>),
+        mut draw: impl FnMut(&[usize]) -> (Vec<Line>, Vec<Span>),
     ) -> Facets {
-        let facet = |points: &[usize]| {
+        let mut facet = |points: &[usize]| {
             let (lines, spans) = draw(points);
             Facet {
                 title: self.name_plot(points[0]),
@@ -224,6 +240,19 @@ impl<'a> Overlay<'a> {
             facet_rows.push(row_groups.iter().map(|points| facet(points)).collect());
         }
         Facets(facet_rows)
+    }
+}
+
+/// Returns the dimension whose values a plot compares. That is the one that the tables compare, except that the designs
+/// or the variants that the user has stated take precedence over default policies.
+pub(super) fn find_compared(report: &Report) -> Option<&Dimension> {
+    let compared = report.grid.compared()?;
+    let mut dimensions = report.grid.dimensions();
+    match dimensions.find(|other| other.is_alternative() && !other.is_policy()) {
+        Some(stated) if compared.is_policy() && are_policies_default(&report.inputs) => {
+            Some(stated)
+        }
+        _ => Some(compared),
     }
 }
 

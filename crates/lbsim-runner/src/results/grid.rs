@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use sim_core::config::{Arrivals, Scenario};
+use sim_core::util::statistics::Interval;
 
 use super::search::CapacityAxis;
 use super::{Point, Results};
@@ -152,10 +153,17 @@ impl Grid {
     ///
     /// One of the other axes becomes the columns, and the remaining axes add rows.
     pub fn new(results: &Results) -> Self {
+        Self::for_estimates(results, &[])
+    }
+
+    /// Like [`Self::new`], for a table that shows `estimates[point]`. Of axes that suit the columns equally well, the
+    /// one with the largest effect on these values becomes the columns.
+    pub fn for_estimates(results: &Results, estimates: &[Option<Interval>]) -> Self {
         let points = &results.points;
         let mut rows = find_dimensions(results);
         let compared = find_compared_key(results, &rows);
-        let columns = choose_columns(results, &rows, compared).map(|index| rows.remove(index));
+        let columns =
+            choose_columns(results, &rows, compared, estimates).map(|index| rows.remove(index));
         if rows.is_empty() && columns.is_none() {
             rows.push(Dimension::of_policies(points));
         }
@@ -331,6 +339,8 @@ struct ColumnRank {
     /// Whether the user has set an SLO, and the dimension varies the load or the fleet size.
     finds_capacity: bool,
     value_count: usize,
+    /// See [`measure_effect_percent`].
+    effect_percent: u32,
 }
 
 /// Returns the index of the dimension that best labels the columns, or `None` if all `dimensions`
@@ -339,6 +349,7 @@ fn choose_columns(
     results: &Results,
     dimensions: &[Dimension],
     compared: Option<&str>,
+    estimates: &[Option<Interval>],
 ) -> Option<usize> {
     // A key cannot label the columns if a `[[zip]]` ties it to a key of the rows, because most
     // cells would be empty. Nor may it be tied to the policy, because each column would then
@@ -356,15 +367,52 @@ fn choose_columns(
         .points
         .iter()
         .any(|point| !point.study.slo.bounds().is_empty());
-    let rank = |dimension: &Dimension| ColumnRank {
-        is_traffic: dimension.key == TRAFFIC,
-        has_numbers: !dimension.is_categorical(),
-        finds_capacity: has_slo && CapacityAxis::find(&dimension.key, &results.points).is_some(),
-        value_count: dimension.values.len(),
+    let rank = |dimension: &Dimension| {
+        let finds_capacity =
+            has_slo && CapacityAxis::find(&dimension.key, &results.points).is_some();
+        ColumnRank {
+            is_traffic: dimension.key == TRAFFIC,
+            has_numbers: !dimension.is_categorical(),
+            finds_capacity,
+            value_count: dimension.values.len(),
+            // The axis of a search decides which points get more runs, so it must not depend on their results.
+            effect_percent: if finds_capacity {
+                0
+            } else {
+                measure_effect_percent(dimension, dimensions, estimates)
+            },
+        }
     };
     (0..dimensions.len())
         .filter(|&index| !needs_rows(&dimensions[index]))
         .min_by_key(|&index| Reverse(rank(&dimensions[index])))
+}
+
+/// Returns by how many percent the lowest of the `estimates` along `varied` lies below the highest, on average over
+/// the values of the other `dimensions`. Only the gap between their confidence intervals counts, so noise has no effect.
+fn measure_effect_percent(
+    varied: &Dimension,
+    dimensions: &[Dimension],
+    estimates: &[Option<Interval>],
+) -> u32 {
+    let others: Vec<_> = dimensions
+        .iter()
+        .filter(|it| it.key != varied.key)
+        .collect();
+    let groups = group_by(0..estimates.len(), &others);
+
+    let mut sum = 0.0;
+    for points in &groups {
+        let (mut lowest, mut highest) = (f64::INFINITY, 0.0_f64);
+        for estimate in points.iter().filter_map(|point| estimates[*point]) {
+            lowest = lowest.min(estimate.high().unwrap_or(estimate.mean));
+            highest = highest.max(estimate.low().unwrap_or(estimate.mean));
+        }
+        if highest > lowest.max(0.0) {
+            sum += 1.0 - lowest / highest;
+        }
+    }
+    (100.0 * sum / groups.len().max(1) as f64) as u32
 }
 
 /// Puts each point into its row and column. See [`Grid::cells`].

@@ -2,6 +2,7 @@
 //!
 //! The JavaScript in these tests calls the functions of the page, and those of `probes.js`.
 
+mod charts;
 mod fleet;
 mod layout;
 mod own_text;

@@ -30,7 +30,7 @@ const QUESTIONS: [&str; 2] = [
 ];
 
 /// Runs a command with the option `--out` in `sandbox`, and returns the path of its report.
-fn write_report(sandbox: &Sandbox, arguments: &str, out: &str) -> PathBuf {
+pub(super) fn write_report(sandbox: &Sandbox, arguments: &str, out: &str) -> PathBuf {
     let (code, _, stderr) = sandbox.lbsim(&format!("{arguments} --out {out}"));
     assert_eq!(code, 0, "{arguments}: {stderr}");
     sandbox.path(out).join("report.html")
@@ -183,7 +183,9 @@ fn each_curve_has_a_readable_label_that_hides_it_and_a_phone_gets_a_legend() {
             "{size:?}"
         );
         assert_eq!(page.run(&count_visible("[data-label]")), labels);
-        assert_eq!(page.run(&count_visible("button:enabled")), legend_entries);
+        let entries =
+            "findAll('.results li:has(:enabled)').filter(entry => boxOf(entry).width > 1)";
+        assert_eq!(page.run(&format!("{entries}.length")), legend_entries);
     }
 
     for lines in [0, 4] {

@@ -8,6 +8,7 @@ use super::legend::{
     GROWING_LEGEND, INTERVAL_ENDS_LEGEND, INTERVAL_LEGEND, Legend, NONE_SO_FAR_LEGEND,
     OMITTED_OVERLOAD_LEGEND, UNSETTLED_LEGEND,
 };
+use crate::analysis::comparison::Dimension;
 use crate::analysis::report::{Cell, Report, Row};
 use crate::describe::Medium;
 use crate::describe::page_column::with_bar;
@@ -28,6 +29,8 @@ pub(super) struct CellStyle<'a> {
     /// The points that get no mark for their run length. See
     /// [`DroppedDimensions::settled_points`](crate::describe::dropped_dimensions::DroppedDimensions::settled_points).
     pub settled_points: &'a [usize],
+    /// The dimensions for all of whose values a cell stands.
+    pub merged: &'a [&'a Dimension],
     /// Whether a cell gets the mark `?` if the verdict on the whole SLO is unclear.
     pub marks_unclear: bool,
     /// The unit of network traffic that the title names. If `None`, each cell of traffic names its own.
@@ -41,6 +44,7 @@ impl<'a> CellStyle<'a> {
             has_spread,
             marks_short_runs: false,
             settled_points: &[],
+            merged: &[],
             marks_unclear: false,
             traffic_unit: None,
         }
@@ -205,15 +209,20 @@ impl<'a> CellFormatter<'a> {
                 .remark
                 .get_or_insert_with(|| NOT_RECOVERED.to_owned());
         }
+        // A cell that stands for several points must not show what holds only for the first.
+        let mut estimate = with_bar(point, metric, row.cell(metric), limit);
+        if let Some(bar) = &mut estimate.bar
+            && style.merged.iter().any(|dimension| dimension.is_policy())
+        {
+            bar.point = None;
+        }
+        let capacity = report.capacity.as_ref().filter(|_| style.merged.is_empty());
         Estimate {
             parts: text.parts,
             marks: text.marks,
             verdict: report.find_decided_verdict(point, metric),
-            is_capacity_limit: report
-                .capacity
-                .as_ref()
-                .is_some_and(|capacity| capacity.is_limit(point)),
-            ..with_bar(point, metric, row.cell(metric), limit)
+            is_capacity_limit: capacity.is_some_and(|capacity| capacity.is_limit(point)),
+            ..estimate
         }
     }
 }

@@ -60,9 +60,9 @@ pub(super) fn label_matrix_rows(
     has_bound: bool,
 ) -> Vec<Column> {
     let grid = &report.grid;
-    let points: Vec<_> = grid
-        .row_points()
-        .filter(|point| dropped.keeps_point(*point))
+    let rows = dropped.list_rows(grid).into_iter();
+    let points: Vec<_> = rows
+        .filter_map(|row| row.iter().flatten().next().copied())
         .collect();
     let kept = grid
         .rows

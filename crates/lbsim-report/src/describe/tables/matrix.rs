@@ -7,7 +7,7 @@ use super::cells::{CellFormatter, CellStyle, find_short_run_metric};
 use super::footnotes;
 use super::label_columns::label_matrix_rows;
 use super::legend::explain_bound;
-use super::row_summary::{list_summarized_texts, summarize_rows};
+use super::row_summary::{has_summary, list_summarized_texts, summarize_rows};
 use crate::analysis::comparison::Dimension;
 use crate::analysis::report::Report;
 use crate::describe::dropped_dimensions::DroppedDimensions;
@@ -102,12 +102,7 @@ impl<'a> Builder<'a> {
             };
 
             let dropped = self.find_dropped_dimensions(metric, is_first);
-            let mut rows: Vec<_> = report.grid.cells.iter().map(Vec::as_slice).collect();
-            rows.retain(|row| {
-                row.iter()
-                    .flatten()
-                    .all(|point| dropped.keeps_point(*point))
-            });
+            let rows = dropped.list_rows(&report.grid);
             let summary = if is_first {
                 summarize_rows(report, self.medium, axis, &rows, !has_errors)
             } else {
@@ -141,17 +136,21 @@ impl<'a> Builder<'a> {
         Matrices { tables, has_room }
     }
 
-    /// Finds the dimensions whose rows would be copies in the matrix of `metric`. With `has_summary`, the
+    /// Finds the dimensions whose rows would be copies in the matrix of `metric`. With `is_summarized`, the
     /// rows must also agree in what [`summarize_rows`] shows.
-    fn find_dropped_dimensions(&self, metric: &Metric, has_summary: bool) -> DroppedDimensions<'a> {
+    fn find_dropped_dimensions(
+        &self,
+        metric: &Metric,
+        is_summarized: bool,
+    ) -> DroppedDimensions<'a> {
         let report = self.report;
-        if !has_summary {
+        if !is_summarized {
             DroppedDimensions::find(report, metric)
         } else if report.capacity.is_some() {
             // A search has a result for each row of the grid.
             DroppedDimensions::default()
         } else {
-            DroppedDimensions::find_beside(report, metric, list_summarized_texts)
+            DroppedDimensions::find_beside(report, metric, list_summarized_texts, has_summary)
         }
     }
 
@@ -227,6 +226,7 @@ impl<'a> Builder<'a> {
         let axis = matrix.axis;
         let style = CellStyle {
             settled_points: matrix.dropped.settled_points(),
+            merged: matrix.dropped.dimensions(),
             ..style
         };
         let bounds_ms = report.lower_bounds_ms(style.metric);
@@ -236,18 +236,23 @@ impl<'a> Builder<'a> {
         let axis_name = labels::axis(report, axis);
         let axis_prefix = format!("{axis_name}=");
         for (index, value) in axis.values.iter().enumerate() {
+            let points: Vec<_> = matrix.rows.iter().map(|row| row[index]).collect();
+            let is_blank = |point: &usize| matrix.dropped.omits_as_blank(*point);
+            if points.iter().flatten().all(is_blank) {
+                continue;
+            }
+
             let mut header = style::name(labels::value(report, axis, value));
             // In plain text, a line of bare values looks like a row of results.
-            if index == 0 && placement == AxisName::Inline {
+            if columns.len() == label_count && placement == AxisName::Inline {
                 header = Text::from(&axis_prefix) + header;
             }
-            let points: Vec<_> = matrix.rows.iter().map(|row| row[index]).collect();
             let bound_ms = bounds_ms.as_ref().map(|bounds_ms| bounds_ms[index]);
             columns.push(self.formatter.column(header, style, &points, bound_ms));
         }
+        let later_values = label_count + 1..columns.len();
         columns.extend_from_slice(&matrix.summary);
 
-        let later_values = label_count + 1..label_count + axis.values.len();
         let table = Table::fitting(columns, self.width)
             .labels(label_count)
             .prefix_after_split(later_values, axis_prefix);

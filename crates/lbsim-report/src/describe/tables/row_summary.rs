@@ -77,6 +77,12 @@ pub(super) fn list_summarized_texts(row: &Row) -> [Text; 3] {
     ]
 }
 
+/// Returns whether the summary has something to say about `row`: errors, a verdict or a problem.
+pub(super) fn has_summary(row: &Row) -> bool {
+    let has_errors = row.mean(MetricId::ErrorRate.metric()) > Some(0.0);
+    has_errors || row.slo.verdict.is_some() || !is_healthy(row)
+}
+
 /// Builds the column with the highest error rate of each table row, or `None` if no point has errors.
 fn max_error_rate_column(report: &Report, points_by_row: &[Vec<usize>]) -> Option<Column> {
     let metric = MetricId::ErrorRate.metric();

@@ -76,6 +76,67 @@ fn rows_with_equal_latencies_stay_if_their_errors_differ() {
     );
 }
 
+/// Returns the table and the chart of the errors, for `runs` of `x,faults,policy,errors,success_rate`.
+fn show_errors(runs: &str) -> [String; 2] {
+    let csv = format!("x,faults,policy,errors,success_rate {runs}");
+    let mut swept = results_from_csv(&csv.replace(' ', "\n"));
+    swept.extra_metrics = vec![MetricId::Errors.metric()];
+    for crashed in &mut swept.points {
+        if crashed.axis_values[1] == "crash" {
+            crashed.scenario = point("faults = [{ crash = {} }]", &[]).scenario;
+        }
+    }
+
+    let report = Report::new(&swept);
+    let Captioned { title, table, .. } = results(&report, false, 100).remove(0);
+    let title = title.unwrap_or_default().to_plain();
+    let table = style::plain(&format!("{title}\n{table}"));
+    [table, crate::figure::draw(&report)]
+}
+
+#[test]
+fn a_row_or_a_line_that_holds_nothing_is_left_out() {
+    let row = |fault: &str, policy: &str, errors: [&str; 3]| {
+        let runs = (1..)
+            .zip(errors)
+            .map(|(x, count)| format!("{x},{fault},{policy},{count},1"));
+        runs.collect::<Vec<_>>().join(" ")
+    };
+    let zeros = ["0"; 3];
+    for (healthy, crashed, remark) in [
+        (zeros, zeros, "(0 without a fault)"),
+        (zeros, [""; 3], "no value for fault=crash, rival"),
+        (
+            ["0", "7", "0"],
+            zeros,
+            "(0 in the other cases without a fault)",
+        ),
+    ] {
+        let rows = [
+            row("none", "mine", zeros),
+            row("none", "rival", healthy),
+            row("crash", "mine", ["5"; 3]),
+            row("crash", "rival", crashed),
+        ];
+        let [table, chart] = show_errors(&rows.join(" "));
+        assert!(table.contains(remark) && chart.contains(remark), "{table}");
+
+        // A row of zeros stays if it has a fault.
+        let expected = 1 + usize::from(healthy != zeros) + usize::from(crashed == zeros);
+        assert_eq!(table.lines().count(), 2 + expected, "{table}");
+        assert_eq!(chart.matches("data-line").count(), expected, "{table}");
+    }
+}
+
+#[test]
+fn a_column_of_zeros_without_a_fault_is_left_out() {
+    let [table, _] = show_errors("1,none,a,0,1 1,none,b,0,1 1,crash,a,0,1 1,crash,b,4,1");
+    assert!(
+        table.contains("fault=crash") && !table.contains("none"),
+        "{table}"
+    );
+}
+
 #[test]
 fn a_count_of_the_whole_run_says_that_it_includes_the_warmup() {
     for runs in ["1,a,3 2,a,4", "1,a,3 1,b,4 2,a,5 2,b,6"] {

@@ -222,6 +222,7 @@ fn horizontal_axis(report: &Report, axis: CurveAxis<'_>) -> (Scale, Vec<f64>) {
 
 #[cfg(test)]
 mod tests {
+    use lbsim_runner::util::files::embedded_text;
     use sim_core::metrics::MetricId;
     use sim_core::util::format::unique;
 
@@ -297,6 +298,27 @@ mod tests {
             let chart = chart_grid("design", &designs, &POLICIES[..policy_count]);
             let found: Vec<_> = chart.facets.iter().map(|facet| &*facet.title).collect();
             assert_eq!(found, titles);
+        }
+    }
+
+    #[test]
+    fn an_axis_that_the_user_has_stated_takes_the_colors_from_the_default_policies() {
+        let mut rows = vec!["x,design,policy,latency_ms_p99".to_owned()];
+        for x in 1..=3 {
+            for design in ["broadcast", "gossip"] {
+                for policy in POLICIES {
+                    rows.push(format!("{x},{design},{policy},{}", rows.len()));
+                }
+            }
+        }
+        let mut report = Report::new(&results_from_csv(&rows.join("\n")));
+        report.inputs.scenario = embedded_text("fleet.toml").to_owned();
+
+        for (sweep, first_title) in [("", "adaptive"), ("set.policy = []", "broadcast")] {
+            report.inputs.sweep = Some(sweep.to_owned());
+            let axis = CurveAxis::find(&report).expect("a numeric axis");
+            let values = MetricValues::new(&report, MetricId::LatencyMsP99.metric());
+            assert_eq!(build(&values, axis).chart.facets.0[0][0].title, first_title);
         }
     }
 

@@ -135,7 +135,9 @@ impl<'a> MetricValues<'a> {
             let shapes = if has_lines { "Bands" } else { "Whiskers" };
             notes.push(format!("{shapes} are 95% confidence intervals."));
         }
-        let is_missing = |point: &usize| self.sample(*point, 0.0).y.is_none();
+        let is_missing = |point: &usize| {
+            self.sample(*point, 0.0).y.is_none() && !self.dropped.omits_as_blank(*point)
+        };
         let missing: Vec<usize> = (0..self.report.rows.len()).filter(is_missing).collect();
         if !has_lines {
             let is_growing = self

@@ -1,0 +1,229 @@
+//! Computes the share of a run's requests that fail or are slow over time, from the counts in which the run has found
+//! its outages. A value never mixes an outage with healthy time, or the time before a fault with the time after it.
+
+use std::ops::Range;
+
+use sim_core::config::Scenario;
+use sim_core::metrics::incident::{IncidentResult, StepRequests, Timeline};
+use sim_core::model::slo_limit::SloLimit;
+use sim_core::util::time::{Nanos, seconds};
+
+use super::lines::Sample;
+
+/// Within an outage, a value covers at least this many requests. With fewer, chance would often put it below a limit
+/// of 1%, although the whole outage counts as downtime.
+const MIN_OUTAGE_REQUESTS: f64 = 100.0;
+
+/// The requests that arrived in a time span which lies either inside or outside an outage.
+#[derive(Clone, Debug)]
+pub(super) struct BadShare {
+    pub time_ns: Range<Nanos>,
+    pub is_outage: bool,
+    follows_change: bool,
+    /// Whether the steps have any requests, even if all of them belong to an adjacent outage.
+    has_traffic: bool,
+    requests: f64,
+    bad: f64,
+}
+
+impl BadShare {
+    /// Returns the percentage of the requests that are bad, or `None` if no request arrives in the steps around them.
+    pub(super) fn percent(&self) -> Option<f64> {
+        match self.requests {
+            0.0 => self.has_traffic.then_some(0.0),
+            _ => Some(100.0 * self.bad / self.requests),
+        }
+    }
+
+    pub(super) const fn length_ns(&self) -> Nanos {
+        self.time_ns.end - self.time_ns.start
+    }
+
+    /// Returns the two ends of the horizontal line that shows this share.
+    pub(super) fn to_samples(&self) -> [Sample; 2] {
+        [self.time_ns.start, self.time_ns.end].map(|ns| Sample::new(seconds(ns), self.percent()))
+    }
+
+    fn is_enough(&self, min_length_ns: Nanos) -> bool {
+        self.length_ns() >= min_length_ns
+            && (!self.is_outage || self.requests >= MIN_OUTAGE_REQUESTS)
+    }
+
+    /// Adds the requests of `next`, which starts where this share ends.
+    fn extend(&mut self, next: &Self) {
+        self.time_ns.end = next.time_ns.end;
+        self.has_traffic |= next.has_traffic;
+        self.requests += next.requests;
+        self.bad += next.bad;
+    }
+}
+
+/// Lists the shares of failed requests in `run`, which is a run of `scenario`. They come from the intervals of
+/// its timeline before the incident, and wherever the run has stored no steps.
+pub(super) fn list_error_shares(run: &IncidentResult, scenario: &Scenario) -> Vec<BadShare> {
+    let mut counts = list_intervals(&run.timeline);
+    let is_on_errors = |limit: &SloLimit| matches!(limit, SloLimit::Errors { .. });
+    if let Some(limit) = run.limits.iter().position(is_on_errors)
+        && let Some(steps) = run.list_steps(scenario, limit)
+    {
+        counts.retain(|interval| interval.time_ns.end <= run.start_ns);
+        counts.extend(steps);
+    }
+    split_at_outages(&counts, &run.outages_ns)
+}
+
+/// Lists the shares of the requests that are too slow for the limit at the index `limit`, from the start of the
+/// incident on. The list is empty if the run has stored no steps.
+pub(super) fn list_slow_shares(
+    run: &IncidentResult,
+    scenario: &Scenario,
+    limit: usize,
+) -> Vec<BadShare> {
+    let steps = run.list_steps(scenario, limit).unwrap_or_default();
+    split_at_outages(&steps, &run.outages_ns)
+}
+
+fn list_intervals(timeline: &Timeline) -> Vec<StepRequests> {
+    let mut intervals = Vec::new();
+    let mut start_ns = timeline.start_ns;
+    for (&count, &bad) in timeline.requests.iter().zip(&timeline.errors) {
+        let end_ns = start_ns + timeline.interval_ns;
+        intervals.push(StepRequests {
+            time_ns: start_ns..end_ns,
+            follows_change: false,
+            count,
+            bad,
+        });
+        start_ns = end_ns;
+    }
+    intervals
+}
+
+/// Divides each of `steps` where an outage starts or ends.
+///
+/// An outage lasts from its first to its last bad request, so it gets all bad requests of a step that it overlaps.
+/// The other requests are assumed to arrive evenly, as in the search for the outages.
+fn split_at_outages(steps: &[StepRequests], outages_ns: &[Range<Nanos>]) -> Vec<BadShare> {
+    let mut shares = Vec::new();
+    for step in steps {
+        let Range { start, end } = step.time_ns;
+        let mut bounds_ns = vec![start];
+        let mut down_ns = 0;
+        for outage in outages_ns {
+            let overlap = outage.start.max(start)..outage.end.min(end);
+            if !overlap.is_empty() {
+                bounds_ns.extend([overlap.start, overlap.end]);
+                down_ns += overlap.end - overlap.start;
+            }
+        }
+        bounds_ns.push(end);
+
+        // The parts lie outside and inside an outage in turn.
+        for (index, &[from_ns, to_ns]) in bounds_ns.array_windows().enumerate() {
+            if from_ns >= to_ns {
+                continue;
+            }
+            let is_outage = index % 2 == 1;
+            let length_ns = (to_ns - from_ns) as f64;
+            let bad = match down_ns {
+                0 => step.bad as f64,
+                _ if is_outage => step.bad as f64 * length_ns / down_ns as f64,
+                _ => 0.0,
+            };
+            let good = step.count.saturating_sub(step.bad) as f64;
+            shares.push(BadShare {
+                time_ns: from_ns..to_ns,
+                is_outage,
+                follows_change: step.follows_change && from_ns == start,
+                has_traffic: step.count > 0,
+                requests: bad + good * length_ns / (end - start) as f64,
+                bad,
+            });
+        }
+    }
+    shares
+}
+
+/// Joins adjacent `shares` until each lasts `min_length_ns`, but never across a change or an end of an outage.
+pub(super) fn coarsen(shares: &[BadShare], min_length_ns: Nanos) -> Vec<BadShare> {
+    let mut coarse = Vec::new();
+    for section in shares.chunk_by(|a, b| a.is_outage == b.is_outage && !b.follows_change) {
+        let mut joined: Vec<BadShare> = Vec::new();
+        for share in section {
+            match joined.last_mut() {
+                Some(last) if !last.is_enough(min_length_ns) => last.extend(share),
+                _ => joined.push(share.clone()),
+            }
+        }
+        if let [.., previous, rest] = &mut joined[..]
+            && !rest.is_enough(min_length_ns)
+        {
+            previous.extend(rest);
+            joined.pop();
+        }
+        coarse.extend(joined);
+    }
+    coarse
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::once;
+
+    use sim_core::util::time::MILLISECOND;
+
+    use super::*;
+
+    /// Invents steps of `step_ms` with one request per ms. A `|` marks a step that follows a change.
+    fn steps(step_ms: u64, bad: &str) -> Vec<StepRequests> {
+        let step = |(index, word): (u64, &str)| StepRequests {
+            time_ns: index * step_ms * MILLISECOND..(index + 1) * step_ms * MILLISECOND,
+            follows_change: word.starts_with('|'),
+            count: step_ms,
+            bad: word.trim_start_matches('|').parse().expect(word),
+        };
+        (0..).zip(bad.split(' ')).map(step).collect()
+    }
+
+    /// Returns the end of each share in ms, and its percentage.
+    fn describe(shares: &[BadShare]) -> String {
+        let describe = |share: &BadShare| {
+            let percent = share.percent().expect("requests");
+            format!("{}:{percent:.0}", share.time_ns.end / MILLISECOND)
+        };
+        shares.iter().map(describe).collect::<Vec<_>>().join(" ")
+    }
+
+    /// In the outage, 30 of 300 requests fail, or all.
+    #[test]
+    fn an_outage_has_its_own_length_and_error_rate_whatever_the_length_of_the_steps() {
+        let outages_ns: Vec<_> = once(0..300 * MILLISECOND).collect();
+        for (step_ms, bad, expected) in [
+            (200, "20 10 0 0 0", "300:10 1000:0"),
+            (1_000, "30", "300:9 1000:0"),
+            (5_000, "30", "300:9 5000:0"),
+            (301, "301", "300:100 301:0"),
+        ] {
+            let shares = split_at_outages(&steps(step_ms, bad), &outages_ns);
+            assert_eq!(describe(&coarsen(&shares, 500 * MILLISECOND)), expected);
+        }
+    }
+
+    #[test]
+    fn errors_do_not_rise_before_their_fault() {
+        let shares = split_at_outages(&steps(100, "0 0 0 |50 50 0 0"), &[]);
+        assert_eq!(
+            describe(&coarsen(&shares, 200 * MILLISECOND)),
+            "300:0 500:50 700:0"
+        );
+    }
+
+    #[test]
+    fn a_value_within_an_outage_covers_a_hundred_requests() {
+        for (step_ms, expected) in [(100, "100:20 200:0"), (99, "198:10")] {
+            let outages_ns: Vec<_> = once(0..2 * step_ms * MILLISECOND).collect();
+            let shares = split_at_outages(&steps(step_ms, "20 0"), &outages_ns);
+            assert_eq!(describe(&coarsen(&shares, 0)), expected);
+        }
+    }
+}
