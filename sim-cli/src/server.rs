@@ -6,13 +6,12 @@
 //! foreign `Origin`. Every request except the one for the page itself also needs the token from the
 //! printed URL. The server checks these headers before it reads the body.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -87,8 +86,6 @@ pub struct Server {
     token: String,
     session: Session,
     timeouts: Timeouts,
-    /// For each URL path, the flag that stops the simulation of the latest request to that path.
-    stop_flags: Mutex<BTreeMap<String, Weak<AtomicBool>>>,
 }
 
 impl Server {
@@ -108,7 +105,6 @@ impl Server {
             token: format!("{:032x}", u128::from_ne_bytes(bits)),
             session,
             timeouts: TIMEOUTS,
-            stop_flags: Mutex::default(),
         })
     }
 
@@ -231,7 +227,6 @@ impl Server {
             ("GET", CHOICES_PATH) => Ok(json(200, &self.session.choices())),
             ("POST", path) => {
                 let body = self.read_body(body).await?;
-                self.supersede(path, &connection.stop);
                 self.simulate(path.to_owned(), body, &connection.stop).await
             }
             _ => Err(ApiError::not_found()),
@@ -250,20 +245,6 @@ impl Server {
             Ok(Ok(body)) => Ok(body.to_bytes()),
             Ok(Err(_)) => Err(ApiError::new(400, "the request is incomplete")),
             Err(_) => Err(ApiError::new(408, "the request timed out")),
-        }
-    }
-
-    /// Stops any simulation that an earlier request to the same URL `path` is still running. Saves
-    /// `stop`, the new request's stop flag, so that the next request can do the same.
-    fn supersede(&self, path: &str, stop: &Arc<AtomicBool>) {
-        let mut flags = self
-            .stop_flags
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        flags.retain(|_, stop| stop.strong_count() > 0);
-        let previous = flags.insert(path.to_owned(), Arc::downgrade(stop));
-        if let Some(stop) = previous.and_then(|stop| stop.upgrade()) {
-            stop.store(true, Relaxed);
         }
     }
 

@@ -7,8 +7,8 @@ const WASM_URL = new URL('lbsim.wasm.xz', document.currentScript.src);
 /** The text around the list of results in the last line of an animation. */
 const RESULTS_START = '{"sides":[';
 const RESULTS_END = ']}\n';
-/** The number of sides if a request names none. If there is only one policy, the second run fails. */
-const DEFAULT_SIDES = 2;
+/** The most sides of an animation. If there is only one policy, the second run fails. */
+const MAX_SIDES = 2;
 
 const compiledEngine = compileEngine();
 // The error is reported when a request needs the module.
@@ -72,8 +72,7 @@ function streamOutput(worker, signal) {
 /** Simulates each side of an animation in its own worker, and returns one `Response`. */
 async function simulateSides(request, signal) {
   const startRun = run => runWorker('/animation', JSON.stringify({ ...request, run }), signal);
-  const sideCount = request.sides?.length || DEFAULT_SIDES;
-  const runs = await Promise.all(Array.from({ length: sideCount }, (_, run) => startRun(run)));
+  const runs = await Promise.all(Array.from({ length: MAX_SIDES }, (_, run) => startRun(run)));
 
   const readers = runs.filter(run => run.status === 200).map(run => run.reader);
   const body = readers.length ? toStream(mergeAnimations(readers)) : await runs[0].reader.line();

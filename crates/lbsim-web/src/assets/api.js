@@ -18,3 +18,9 @@ async function callApi(path, body, signal) {
     throw new Error((await response.json()).errors[0].text);
   return response;
 }
+
+/** Returns the message for an error that `callApi` has thrown. */
+const describeFailure = error =>
+  !isSite && error instanceof TypeError
+    ? '`lbsim ui` has stopped. You can still edit, save and copy the scenario.'
+    : error.message;

@@ -1,40 +1,69 @@
-// The state of the page, and the requests that change it. The scenario is held as TOML text, and
-// every change of it requests a new animation.
+// The requests that change the page. Its state is the text in the editor: a control edits that
+// text, and every change of the text requests a new animation.
 'use strict';
 
-/** The latest animation. */
+/** The latest animation, unless the open scenario has never been valid. */
 let animation;
 /**
- * The inputs of the latest animation:
- * - `toml`: the scenario
+ * The last valid version of the open scenario:
+ * - `toml`: its text, or `null` if there is none
  * - `sides`: the policies shown, or an empty array for the first two of the scenario
  */
-let current = { toml: '', sides: [] };
+let current = { toml: null, sides: [] };
 let undoStack = [];
 
 /** The longest time for which a change waits until the animation of the previous one is shown. */
 const MAX_WAIT_MS = 500;
+const FIX_ERRORS_FIRST = 'The scenario file has errors. Fix them first.';
 
 /** The changes that wait for the current request, by their key. */
 const pendingChanges = new Map();
 let isRequesting = false;
-/** Cancels the request for the latest animation. */
+/** Cancels the latest request. */
+let requestAbort;
+/** Cancels the stream of `animation`, which goes on if a later request is rejected. */
 let animationAbort;
 let lastChangeKey;
 
+/** Replaces the scenario, and animates it with a `change` as `requestChange` describes it. */
+function openScenario(toml, sides, change = {}) {
+  undoStack = [];
+  replaceText({ toml: null, sides }, toml);
+  requestChange('open', () => change);
+}
+
+/** Reverts the text to its last valid version, or else reverts the last change. */
+function undo() {
+  const previous = hasUnappliedText() ? current : undoStack.pop();
+  if (!previous) return;
+  replaceText(previous, previous.toml);
+  submitEditorText();
+}
+
+const hasUnappliedText = () => current.toml !== null && current.toml !== editorText();
+
+/** Puts `toml` into the editor, and drops the changes to the old text that are in flight. */
+function replaceText(lastValid, toml) {
+  pendingChanges.clear();
+  requestAbort?.abort();
+  [current, lastChangeKey] = [lastValid, undefined];
+  setEditorText(toml);
+  showErrors([]);
+}
+
+/** Requests a change that is an undo step of its own, such as that of a button. */
+const requestSingleChange = buildChange => requestChange(Symbol(), buildChange);
+
 /**
- * Requests a new animation.
+ * Requests a new animation of the editor's text.
  *
- * `buildChange()` returns any of `toml`, `sides` and `edits`. It can also return `onResults`, which
- * is called with the complete animation.
+ * `buildChange()` returns any of `sides` and `edits`, or the `refusal` that makes the change
+ * impossible. It can also return `onResults`, which is called with the complete animation.
  *
  * Changes wait while a request is running, and a newer one replaces a waiting one with the same
- * `key`. The key `open` replaces the scenario, and is not a step that the user can undo.
+ * `key`. Consecutive changes with the same `key` form one undo step.
  */
 async function requestChange(key, buildChange) {
-  if (scenarioErrors.length && !['text', 'undo', 'open'].includes(key))
-    return notify('The scenario file has errors. Fix them first, or click Undo.');
-
   pendingChanges.set(key, buildChange);
   if (isRequesting) return;
 
@@ -42,41 +71,47 @@ async function requestChange(key, buildChange) {
   for (const [key, buildChange] of pendingChanges) {
     pendingChanges.delete(key);
     try {
-      await loadAnimation(key, buildChange());
+      const change =
+        scenarioErrors.length && key !== 'text' ? { refusal: FIX_ERRORS_FIRST } : buildChange();
+      if (change.refusal) discardChange(change.refusal);
+      else await loadAnimation(key, change);
     } catch (error) {
       if (error.name === 'AbortError') continue;
-      notify(
-        !isSite && error instanceof TypeError
-          ? 'No response from `lbsim ui`. It has stopped, or another tab is using it.'
-          : error.message,
-      );
-      if (animation) scheduleRun();
+      discardChange(describeFailure(error));
     }
   }
   isRequesting = false;
 }
 
 /** Requests and shows the animation for one change. `requestChange` describes the arguments. */
-async function loadAnimation(key, { toml, sides = current.sides, edits = [], onResults }) {
-  animationAbort?.abort();
+async function loadAnimation(key, { sides = current.sides, edits = [], onResults }) {
   stopRun();
-  animationAbort = new AbortController();
+  const abort = (requestAbort = new AbortController());
+  const toml = editorText();
+  const previous = edits.length ? undefined : (current.toml ?? toml);
+  const body = JSON.stringify({ toml, previous, sides, edits });
 
-  const response = await callApi(
-    '/animation',
-    JSON.stringify({ toml: toml ?? current.toml, sides, edits }),
-    animationAbort.signal,
-  );
-  if (response.status === 422) return showRejection(await response.json(), toml, key);
+  const response = await callApi('/animation', body, abort.signal);
+  if (response.status === 422) {
+    const rejection = await response.json();
+    abort.signal.throwIfAborted();
+    if (edits.length) return rejectEdits(rejection);
+    // The positions of the errors are those in the text of the request.
+    if (editorText() === toml) rejectText(rejection, key === 'open');
+    return;
+  }
 
+  animationAbort?.abort();
+  animationAbort = abort;
   const next = await player.show(response.body);
-  // Repeated changes of the same control form one undo step.
-  if (animation && !['undo', 'open', lastChangeKey].includes(key)) undoStack.push(current);
-  animation = next;
-  lastChangeKey = key;
-  current = { toml: animation.scenario, sides };
+  abort.signal.throwIfAborted();
 
-  if (key !== 'text') setEditorText(current.toml);
+  animation = next;
+  recordVersion(key, { toml: next.scenario, sides: next.sides.map(({ policy }) => policy) });
+  // A text that the user has typed in the meantime wins over the edits.
+  if (editorText() === toml && next.scenario !== toml) setEditorText(next.scenario);
+  rememberFleet();
+  $('#animation').classList.remove('empty');
   showErrors([]);
   showControls();
 
@@ -98,47 +133,46 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], onR
   if ((await Promise.race([next.shown, timeout])) === 'late') notify('Simulating…');
 }
 
-/**
- * Shows why a scenario was rejected. Errors in a text appear in the editor. An invalid change from
- * a control is discarded.
- */
-function showRejection({ errors, toml: edited, too_large }, toml, key) {
-  const isTyped = key === 'text';
-  const isOpening = key === 'open';
-  // After a failed opening, the animation still shows the previous fleet.
-  if (animation && !isOpening) scheduleRun();
-
-  const sizeError = too_large && errors[0];
-  if (sizeError && !isTyped) {
-    if (animation) showControls();
-    if (animation && isOpening) history.back();
-    return offerLocalRun(sizeError, edited);
+/** Makes `version` the last valid one, and lets the user undo the change with this `key`. */
+function recordVersion(key, version) {
+  const isChanged = current.toml !== null && JSON.stringify(version) !== JSON.stringify(current);
+  if (isChanged) {
+    if (key !== lastChangeKey) undoStack.push(current);
+    lastChangeKey = key;
   }
-
-  if (toml === undefined) {
-    showControls();
-    return notify(`${errors[0].message}${formatHint(errors[0])}`);
-  }
-
-  if (!isTyped) {
-    setEditorText(toml);
-    $('[value=text]').click();
-  }
-  showErrors(errors);
-  const note = animation ? ' The animation shows the last valid version.' : '';
-  notify(`The scenario has ${pluralize(errors.length, 'error')}.${note}`);
+  current = version;
 }
 
-/** Returns the lines that follow the message of an error. */
-const formatHint = ({ notes = [], allowed, fix }) =>
-  notes.map(note => `\nNote: ${note}`).join('') +
-  (allowed ? `\nAllowed: ${allowed}` : '') +
-  (fix ? `\nHelp: ${fix}` : '');
+/** Puts the controls back to the last valid version, and says why. */
+function discardChange(reason) {
+  if (current.toml === null) showOnlyText();
+  else {
+    showControls();
+    scheduleRun();
+  }
+  notify(reason);
+}
 
-/** Reverts the text if it has errors, and otherwise the last change. */
-function undo() {
-  const previous = scenarioErrors.length && animation ? current : undoStack.pop();
-  if (!previous) return;
-  showErrors([]);
-  requestChange('undo', () => previous);
+/** Shows why the change of a control was rejected. */
+function rejectEdits({ errors: [error], toml, too_large }) {
+  discardChange(too_large ? '' : formatRefusal(error.message));
+  if (too_large) offerLocalRun(error, toml);
+}
+
+/** Shows the errors of the editor's text. */
+function rejectText({ errors, toml, too_large }, isOpening) {
+  showErrors(errors);
+  discardChange('');
+  if (!animation) $('.sentence').textContent = 'The scenario file has errors.';
+  if (too_large && isOpening) offerLocalRun(errors[0], toml);
+}
+
+/** Shows the editor, and hides the animation, which is that of another scenario. */
+function showOnlyText() {
+  animationAbort?.abort();
+  animation = undefined;
+  player.animation = null;
+  $('#animation').classList.add('empty');
+  showAbout();
+  showPanel('text');
 }

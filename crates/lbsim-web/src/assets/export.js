@@ -27,11 +27,11 @@ async function decodeState(text) {
   return state;
 }
 
-/** Returns the name under which a scenario is saved. */
-const fileName = toml => `${/^name *= *"([\w.-]+)"/m.exec(toml)?.[1] ?? 'fleet'}.toml`;
+/** Returns the name under which the scenario is saved: that of its file, or else its own name. */
+const fileName = () => history.state?.file ?? `${animation?.name ?? 'fleet'}.toml`;
 
 function saveScenario(toml) {
-  const download = fileName(toml);
+  const download = fileName();
   const href = URL.createObjectURL(new File([toml], download));
   createElement('a', { href, download }).click();
   URL.revokeObjectURL(href);
@@ -40,8 +40,8 @@ function saveScenario(toml) {
 /** Offers to save a scenario that is too large to animate, and to run it on the command line. */
 function offerLocalRun({ text, allowed }, toml) {
   const dialog = $('#large');
-  const name = fileName(toml);
-  const command = `lbsim run ${name}`;
+  const name = fileName();
+  const command = `lbsim run ${/^[\w.-]+$/.test(name) ? name : quote(name)}`;
   dialog.querySelector('p').textContent = `${text}${formatHint({ allowed })}`;
   dialog.querySelector('code').textContent = command;
 

@@ -20,7 +20,7 @@ function initToolbar() {
   document.addEventListener('keydown', event => {
     if (event.key !== 'z' || !(event.ctrlKey || event.metaKey) || isStory()) return;
     // Text fields have their own undo.
-    if (event.target.closest('[contenteditable], input:not([type=range]), textarea')) return;
+    if (event.target.closest('input:not([type=range]), textarea')) return;
     event.preventDefault();
     undo();
   });
@@ -62,25 +62,25 @@ const player = new Player($('#animation'), {
 const ROUTE = /^(?:(.*)\.)?(fleet|tour-\d+|example\.[\w-]+)$/;
 /** Shows the route in the URL, or the fleet that the history entry has saved. */
 function showRoute() {
-  const [name, example] = location.hash.slice(1).split('.');
-  const { t = 0, ...saved } = history.state ?? {};
+  const [name, exampleName] = location.hash.slice(1).split('.');
   history.replaceState({ ...history.state, token }, '');
   const stepIndex = Number(/^tour-(\d+)$/.exec(name)?.[1]) - 1;
   if (tour[stepIndex]) return showStep(stepIndex);
-  const toml = examples.find(({ name }) => name === example)?.toml;
-  const state = saved.toml ? saved : { toml, sides: [] };
-  if (!state.toml) return showStep(0);
+
+  const example = examples.find(({ name }) => name === exampleName);
+  const { toml = example?.toml, sides = [], t = 0 } = recallFleet();
+  if (toml === undefined) return showStep(0);
   showView('fleet');
-  [undoStack, player.t] = [[], t];
   player.play(player.allowsMotion);
-  requestChange('open', () => state);
+  player.t = t;
+  openScenario(toml, sides);
 }
 
-/** Shows a fleet with all controls. */
-function openFleet({ toml, sides = [] }) {
-  const state = { token, toml, sides };
-  if (animation) history.pushState(state, '', '#fleet');
-  else history.replaceState(state, '');
+/** Shows a fleet with all controls. `file` is the name of the file that the user has opened. */
+function openFleet({ toml, sides = [], file }) {
+  const state = { token, toml, sides, file };
+  if (file) history.replaceState(state, '');
+  else history.pushState(state, '', '#fleet');
   showRoute();
 }
 
@@ -92,19 +92,11 @@ async function start() {
   token = secret || saved.token;
   history.replaceState({ ...saved, token }, '', location.pathname + (route && `#${route}`));
 
-  const choices = await (await callApi('/choices')).json();
-  ({ policies, examples, tour } = choices);
-  tourScenarios = choices.tour_scenarios;
-  guideUrl = isSite
-    ? 'docs/guides/your-system.html'
-    : URL.createObjectURL(new Blob([choices.guide], { type: 'text/plain;charset=utf-8' }));
-
   initToolbar();
   initSliders();
   initSharing();
   initFaultButtons();
   initEditor();
-  addEventListener('popstate', followHistory);
 
   if (packed) {
     const { toml, sides, t } = await decodeState(packed).catch(() => {
@@ -112,8 +104,30 @@ async function start() {
     });
     history.replaceState({ token, toml, sides, t }, '');
   }
-  if (!choices.opened || history.state.toml || route) return showRoute();
-  openFleet(choices.opened);
+
+  const choices = await (await callApi('/choices')).json();
+  ({ policies, examples, tour } = choices);
+  tourScenarios = choices.tour_scenarios;
+  guideUrl = isSite
+    ? 'docs/guides/your-system.html'
+    : URL.createObjectURL(new Blob([choices.guide], { type: 'text/plain;charset=utf-8' }));
+  addEventListener('popstate', followHistory);
+
+  if (!choices.opened || recallFleet().toml !== undefined || route) return showRoute();
+  const { toml, name } = choices.opened;
+  // `-` is standard input.
+  openFleet({ toml, file: name === '-' ? 'fleet.toml' : name });
+}
+
+/** Shows why the page cannot start. The user can still get the text of a link or of an earlier visit. */
+function showStartFailure(error) {
+  const { toml, sides = [] } = recallFleet();
+  if (toml !== undefined) {
+    showView('fleet');
+    replaceText({ toml: null, sides }, toml);
+    showOnlyText();
+  }
+  notify(describeFailure(error));
 }
 
 /** Shows the view of the current history entry. */
@@ -126,4 +140,4 @@ function followHistory() {
   // Keyboard navigation and screen readers continue from the title.
   $('#title').focus({ preventScroll: true });
 }
-start().catch(error => notify(error.message));
+start().catch(showStartFailure);

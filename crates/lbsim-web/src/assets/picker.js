@@ -22,6 +22,7 @@ function matchRank({ name, title = '', about, toml = '' }, word) {
 /**
  * Lets the user pick one of `entries`. Each has a `name`, an `about` and a `group`, and may have a
  * `title`. With `isCollapsed`, only the first group is listed until the user searches or asks for all.
+ * Returns the button of each entry.
  */
 function openPicker(noun, entries, onChoice, isCollapsed = false) {
   const dialog = $('#choose');
@@ -77,6 +78,7 @@ function openPicker(noun, entries, onChoice, isCollapsed = false) {
   search.oninput = showMatches;
   dialog.onkeydown = event => handlePickerKey(event, search, list);
   dialog.showModal();
+  return buttons;
 }
 
 function createEntryButton(entry, onclick) {
@@ -114,10 +116,10 @@ function withGroupHeadings(entries, buttons) {
 
 /** Moves the focus with the arrow keys. In the search field, Enter chooses the first match. */
 function handlePickerKey(event, search, list) {
-  const buttons = list.querySelectorAll('button');
+  const buttons = list.querySelectorAll('button:enabled');
   if (event.key === 'Enter' && document.activeElement === search) {
     event.preventDefault();
-    buttons[0]?.click();
+    list.querySelector('button')?.click();
     return;
   }
 
@@ -134,15 +136,26 @@ function handlePickerKey(event, search, list) {
 
 let policies = [];
 let examples = [];
+
+/** Returns the names of the `[policy.NAME]` sections in a scenario. */
+const policySections = toml =>
+  [...toml.matchAll(/^\s*\[policy\.(?:([\w-]+)|"(.+?)")\]/gm)].map(
+    ([, name, quoted]) => name ?? quoted,
+  );
+
 /**
- * Returns the change that shows another policy on a side. All policies shown are added to the
- * scenario, so that `lbsim run` compares them too.
+ * Returns the change that shows another policy on a side. If the other side shows that policy, the
+ * two swap. All policies shown are added to the scenario, so that `lbsim run` compares them too.
  */
 function changeForPolicy(side, name) {
-  const sides = animation.sides.map(({ policy }) => policy).with(side, name);
+  const shown = animation.sides.map(({ policy }) => policy);
+  const sides = shown.map(policy => (policy === name ? shown[side] : policy)).with(side, name);
   return { sides, edits: sides.map(policy => ({ policy })) };
 }
+
 function choosePolicy(side) {
+  if (scenarioErrors.length) return notify(FIX_ERRORS_FIRST);
+
   const custom = policySections(current.toml).filter(name =>
     policies.every(builtIn => builtIn.name !== name),
   );
@@ -154,9 +167,18 @@ function choosePolicy(side) {
     })),
     ...policies,
   ];
-  openPicker('policies', entries, ({ name }) =>
-    requestChange(`side ${side}`, () => changeForPolicy(side, name)),
+  const buttons = openPicker('policies', entries, ({ name }) =>
+    requestSingleChange(() => changeForPolicy(side, name)),
   );
+
+  const showRefusals = refusals =>
+    entries.forEach((entry, index) => {
+      if (!refusals[index]) return;
+      buttons.get(entry).disabled = true;
+      buttons.get(entry).lastChild.textContent = refusals[index];
+    });
+  return createCheck(() => entries.map(({ name }) => changeForPolicy(side, name)), showRefusals)(0);
 }
+
 const chooseExample = () =>
   openPicker('examples', examples, ({ toml }) => openFleet({ toml }), true);

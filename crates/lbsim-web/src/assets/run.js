@@ -16,8 +16,7 @@ function scheduleRun() {
   if (isStory()) return;
   idleTimer = setTimeout(async () => {
     // The pending animation will schedule the run again.
-    if (isRequesting) return;
-    rememberText();
+    if (isRequesting || !animation) return;
     runAbort = new AbortController();
     showRun({ text: 'Simulating…' });
     try {
@@ -27,15 +26,18 @@ function scheduleRun() {
         ).json(),
       );
     } catch (error) {
-      if (error.name !== 'AbortError') showRun({ text: error.message });
+      if (error.name !== 'AbortError') showRun({ text: describeFailure(error) });
     }
   }, 2000);
 }
 
-function showRun({ errors, text = errors[0].text, replications, rows = [] }) {
+function showRun({ errors, text = errors[0].text, replications, rows = [], failed = [] }) {
   $('#compared').hidden = false;
   $('#runs').textContent = replications ? pluralize(replications, 'replication') : '';
-  $('#warnings').textContent = animation.warnings.join(' ');
+  $('#warnings').textContent = [
+    ...animation.warnings,
+    ...failed.map(assertion => `[expect] ${assertion}`),
+  ].join('\n');
   $('#ranking').replaceChildren(...withCodeSpans(text));
   $('#results').replaceChildren(...rows.map(cells => tableRow(...cells)));
 }

@@ -13,8 +13,10 @@ const leadingComment = toml => /^(?:#.*\S.*\n)*/.exec(toml)[0].replace(/^# ?/gm,
 
 /** Shows the scenario's name and description. */
 function showAbout() {
-  $('#about h3').textContent = animation.name;
-  $('#about p').replaceChildren(...withCodeSpans(leadingComment(current.toml)));
+  const name = animation?.name ?? '';
+  document.title = name ? `lbsim: ${name}` : 'lbsim';
+  $('#about h3').textContent = name;
+  $('#about p').replaceChildren(...withCodeSpans(leadingComment(current.toml ?? '')));
 }
 
 /**
@@ -63,7 +65,7 @@ function showStep(stepIndex) {
   const next = isLast
     ? createElement('button', { className: 'main', onclick: chooseExample }, 'Open an example')
     : createElement('a', { className: 'main', href: `#tour-${stepIndex + 2}` }, 'Next step');
-  const openStepFleet = () => openFleet(current);
+  const openStepFleet = () => openFleet({ toml: editorText(), sides: current.sides });
   // A reader who only presses Next must not skip the point of the step.
   const revealButton = createElement(
     'button',
@@ -71,7 +73,7 @@ function showStep(stepIndex) {
     `Next: ${step.next}`,
   );
   $('#next').replaceChildren(
-    ...(step.conclusion ? [revealButton] : []),
+    ...(step.next ? [revealButton] : []),
     next,
     createElement('button', { className: 'plain', onclick: openStepFleet }, 'Edit this scenario'),
   );
@@ -109,8 +111,8 @@ function showTried({ compare, sides, choices }, tried) {
   );
 }
 
-/** Shows the conclusion of a step, or hides it if `step` is empty. */
-function showConclusion({ conclusion = '' }) {
+/** Shows the conclusion of a step, or hides it if `conclusion` is empty. */
+function showConclusion(conclusion) {
   $('#learned').replaceChildren(...(conclusion && withCodeSpans(conclusion)));
   if (conclusion) $('#next').scrollIntoView({ block: 'nearest' });
   const reveal = $('#reveal');
@@ -135,14 +137,18 @@ function showStory(step) {
   const { toml, sides, choices = [] } = step;
   const first = choices.find(({ name }) => name === step.first) ?? choices[0];
   const tried = new Map();
+  let played;
+  const conclude = () => showConclusion(played?.conclusion ?? step.conclusion ?? '');
 
   showView('story');
   Object.assign(player, { selectedNode: step.node ?? null, queueScale: 0 });
   player.setSpeed(step.speed ?? 1);
-  if (!choices.length) player.options.onNode = () => showConclusion(step);
+  if (!choices.length) player.options.onNode = conclude;
   showStoryText(step);
 
   const play = choice => {
+    played = choice;
+    if ($('#learned').textContent) conclude();
     [...$('#try .choice').children].forEach((button, index) => {
       button.ariaPressed = choices[index] === choice;
     });
@@ -155,9 +161,9 @@ function showStory(step) {
       if (story !== step) return;
       tried.set(choice, results);
       showTried(step, tried);
-      if (choice !== first) showConclusion(step);
+      if (choice !== first) conclude();
     };
-    requestChange('open', () => ({ toml, sides: shown, edits, onResults }));
+    openScenario(toml, shown, { edits, onResults });
   };
 
   const choose = choice => {
@@ -171,14 +177,14 @@ function showStory(step) {
   );
 
   showTried(step, tried);
-  showConclusion({});
+  showConclusion('');
   play(first);
   scrollTo(0, 0);
 
   return () => {
     const revealing = choices.find(({ name }) => name === step.reveal);
     if (revealing) play(revealing);
-    else if (choices.length) showConclusion(step);
+    else if (choices.length) conclude();
     else player.selectNode(0);
     scrollToSides();
   };
@@ -198,9 +204,11 @@ function showStoryText(step) {
 
 /** Returns the edits that select `policyNames` and apply `settings`, an object with dotted keys. */
 function listStoryEdits(policyNames, settings) {
-  // The scenario gets exactly the policies on the screen, in case the reader edits it.
+  // The scenario gets exactly the policies on the screen, in case the reader edits it. The
+  // assertions of an example are about its own policies and settings.
   const tables = policyNames.map(name => `${name} = {}`);
   return [
+    ...setEdit('expect', 'unset'),
     ...setEdit('policy', `{ ${tables.join(', ')} }`),
     ...Object.entries(settings).flatMap(([path, value]) => setEdit(path, JSON.stringify(value))),
   ];

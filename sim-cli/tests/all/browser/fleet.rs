@@ -166,16 +166,16 @@ fn crash_a_server_with_the_mouse(page: &mut Browser) {
 
 fn fix_errors_with_their_buttons(page: &mut Browser) {
     // The fix for a misspelled key replaces the key.
-    page.run("$('[value=text]').click(); $('#toml').focus()");
+    page.run("$('[value=text]').click(); $('#toml').focus(); $('#toml').setSelectionRange(0, 0)");
     page.call("Input.insertText", json!({ "text": "sed = 3 #" }));
-    page.wait("$('#errors button')");
-    page.run("$('#errors button').click()");
-    page.wait("!$('#errors button') && editorText().includes('seed = 3')");
+    page.wait("$('#errors .fix:enabled')");
+    page.run("$('#errors .fix').click()");
+    page.wait("!$('#errors .fix') && editorText().includes('seed = 3')");
 
     // The fix for a missing key adds the key to its section.
     page.run(r"editScenario(text => text.replace(/^service_time.*\n/m, ''))");
     page.wait("scenarioErrors[0]?.quick_fixes?.[0].add_line");
-    page.run("$('#errors button').click()");
+    page.run("$('#errors .fix').click()");
     page.wait("!scenarioErrors.length");
 }
 

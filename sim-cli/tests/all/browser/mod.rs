@@ -3,6 +3,7 @@
 //! The JavaScript in these tests calls the functions of the page, and those of `probes.js`.
 
 mod charts;
+mod controls;
 mod fleet;
 mod layout;
 mod own_text;

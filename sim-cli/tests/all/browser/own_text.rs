@@ -1,56 +1,97 @@
-//! Tests that the page keeps what the user has typed, and that a control changes only what the user has changed.
+//! Tests that the page keeps what the user has typed.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{assert_text_contains, open_paused};
+use super::{SCENARIO, assert_text_contains, open_paused};
+use crate::support::chromium::Browser;
 
-#[test]
-#[ignore = "needs chromium"]
-fn an_invalid_text_survives_a_reload_and_can_be_saved_without_the_program() {
-    let (server, mut page) = open_paused("twelve.toml");
-    page.run("$('[value=text]').click(); $('#toml').focus()");
-    page.call("Input.insertText", json!({ "text": "baklog = 10 #" }));
+/// Replaces the editor's text with `text`, as a paste does.
+fn paste(page: &mut Browser, text: &str) {
+    page.run("showPanel('text'); $('#toml').focus(); $('#toml').select()");
+    page.call("Input.insertText", json!({ "text": text }));
+}
+
+/// Reloads the page, and returns its text once the page has started.
+fn reload(page: &mut Browser) -> Value {
     page.run("window.isBeforeReload = true");
     page.call("Page.reload", json!({}));
-    page.wait(
-        "!window.isBeforeReload && typeof scenarioErrors === 'object' && scenarioErrors.length",
-    );
-    let text = page.run("editorText()");
-    assert_text_contains(&text, "baklog = 10");
+    page.wait("!window.isBeforeReload && hasStarted()");
+    page.run("editorText()")
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_reload_back_a_link_save_and_copy_give_the_text_of_the_editor() {
+    let (server, mut page) = open_paused("twelve.toml");
+    let valid = SCENARIO.replace("twelve", "renamed");
+    let too_long = SCENARIO.replace("\"10s\"", "\"24h\"");
+    let misspelled = format!("baklog = 10\n{SCENARIO}");
+
+    for text in [&valid, &too_long, &misspelled] {
+        paste(&mut page, text);
+        assert_eq!(reload(&mut page), **text);
+    }
+    page.wait("$('#errors').textContent.includes('baklog')");
+
+    paste(&mut page, &valid);
+    page.run("location.hash = 'tour-1'");
+    page.wait("showsStep(0)");
+    page.run("history.back()");
+    page.wait("!isStory()");
+    assert_eq!(page.run("editorText()"), valid);
 
     drop(server);
-    page.run("saveScenario = copyToClipboard = text => (window.exported ??= []).push(text)");
-    page.run("$('#save').click(); $('#copy').click()");
-    assert_eq!(page.run("exported"), json!([text, text]));
+    paste(&mut page, &misspelled);
+    page.wait("$('#notice').textContent.includes('has stopped')");
+    let exports = page.run("readExports()");
+    assert_eq!(exports["name"], "twelve.toml");
+    for way in ["saved", "copied", "linked"] {
+        assert_eq!(exports[way], misspelled, "{way}");
+    }
+    assert_eq!(page.console, [""; 0]);
 }
 
 #[test]
 #[ignore = "needs chromium"]
-fn the_dialog_of_a_fault_changes_only_the_fields_that_the_user_has_changed() {
-    let (_server, mut page) = open_paused("queue");
-    let mut apply = |change: &str| {
-        page.run(&format!(
-            "window.previous = animation; openFault(animation.events[0]); {change}; $('#fault').close('change')"
-        ));
-        page.wait("animation !== previous && isSettled()");
-        page.run("[editorText() === previous.scenario, ...['kind', 'from_s', 'factor'].map(key => animation.events[0][key])]")
-    };
-
-    assert_eq!(apply(""), json!([true, "spike", 3, 1.625]));
-    assert_eq!(
-        apply("$('#fault [name=from]').value = 4"),
-        json!([false, "spike", 4, 1.625])
-    );
-    assert_eq!(
-        apply("$('#fault [name=factor]').value = 2"),
-        json!([false, "spike", 4, 2])
-    );
-}
-
-#[test]
-#[ignore = "needs chromium"]
-fn a_search_for_the_name_of_a_policy_finds_that_policy_first() {
+fn each_click_is_one_undo_step_and_changes_only_its_own_keys() {
     let (_server, mut page) = open_paused("twelve.toml");
-    let missed = page.run("policies.filter(policy => rankEntries(policies, policy.name.split('_'))[0] !== policy).map(({ name }) => name)");
-    assert_eq!(missed, json!([]));
+
+    // An ID is checked in the notation in which the user types it.
+    page.run("chooseServers(12, 12); checkControls(0)");
+    assert_eq!(page.run("$('#servers-faults button').disabled"), true);
+    assert_text_contains(&page.run("$('#servers-refusals').textContent"), "0 to 11");
+
+    // After the end of the playback, a fault starts within the run.
+    for server in [10, 11] {
+        page.run(&format!(
+            "chooseServers({server}, {server}); checkControls(0)"
+        ));
+        page.run("pauseAt(10); $('#servers-faults button').click()");
+    }
+    page.wait("animation.events.length === 2 && !isRequesting");
+    assert_eq!(
+        page.run("editorText()")
+            .as_str()
+            .map(|text| text.starts_with(SCENARIO)),
+        Some(true)
+    );
+
+    // Server 11 is already down, and the fault needs at least 12 servers.
+    page.run("pauseAt(animation.events[0].from_s); checkControls(0)");
+    assert_text_contains(
+        &page.run("$('#servers-faults button').title"),
+        "already down",
+    );
+    page.run("moveSliderBy('Servers', -1)");
+    assert_text_contains(&page.run("noteOfSlider('Servers')"), "faults.");
+    assert_eq!(page.run("isRequesting"), false);
+
+    page.run("undo()");
+    page.wait("animation.events.length === 1 && !isRequesting");
+
+    // What the user types while a change is in flight wins.
+    page.run("moveSliderBy('Load', 1); editScenario(text => `# typed\\n${text}`)");
+    page.wait("current.toml.startsWith('# typed') && !isRequesting");
+    assert_eq!(page.run("editorText() === current.toml"), true);
+    assert_eq!(page.console, [""; 0]);
 }

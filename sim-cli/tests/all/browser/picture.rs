@@ -98,7 +98,7 @@ fn each_design_is_drawn_with_its_messages() {
     assert_eq!(is_color_of_a_side, false);
 
     // One step of the slider doubles the interval of the checks.
-    page.run("raiseSlider('Health check interval')");
+    page.run("moveSliderBy('Health check interval', 1)");
     page.wait("animation.sides[0].interval.ms === 200");
     assert_eq!(page.run("animation.sides[0].sharing"), "health_checks");
     assert_eq!(page.console, [""; 0]);

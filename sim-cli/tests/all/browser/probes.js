@@ -33,11 +33,14 @@ function scrollsSideways() {
 
 /** Returns whether the page has started, and shows an animation. */
 const isAnimating = () => typeof player === 'object' && Boolean(player.animation);
+/** Returns whether the page shows the animation of its text, or why it cannot. */
+const hasStarted = () =>
+  document.readyState === 'complete' && (isAnimating() || scenarioErrors.length > 0);
 /** Returns whether the latest animation is complete, and no other is requested. */
 const isSettled = () => typeof animation === 'object' && animation.results && !isRequesting;
 /** Returns whether a step of the tour, counted from 0, is shown with its complete animation. */
 const showsStep = step =>
-  story.title === tour[step].title && !isRequesting && player.animation.results;
+  story?.title === tour[step].title && !isRequesting && player.animation?.results;
 
 function pauseAt(t) {
   player.play(false);
@@ -80,11 +83,47 @@ function findSlider(name) {
 
 const noteOfSlider = name => findSlider(name).querySelector('small').textContent;
 
-/** Moves the enabled slider with the accessible name `name` one step up. */
-function raiseSlider(name) {
-  const slider = $(`[aria-label="${name}"]:enabled`);
-  slider.stepUp();
+/** Moves the enabled slider with the accessible name `name` by a number of positions. */
+function moveSliderBy(name, steps) {
+  const slider = $(`input[aria-label="${name}"]:enabled`);
+  slider.stepUp(steps);
   slider.oninput();
+}
+
+const listPoliciesNotFoundByName = () =>
+  policies.filter(policy => rankEntries(policies, policy.name.split('_'))[0] !== policy);
+
+/** Clicks Save, Copy and Copy link. Resolves to the `name` of the file, and to the text that each gives. */
+async function readExports() {
+  const clipboard = [];
+  let file;
+  navigator.clipboard.writeText = async text => clipboard.push(text);
+  URL.createObjectURL = blob => (file = blob);
+  HTMLAnchorElement.prototype.click = () => {};
+
+  for (const button of ['#save', '#copy', '#link']) await $(button).onclick();
+  const { toml: linked } = await decodeState(clipboard[1].split('.').at(-1));
+  return { name: file.name, saved: await file.text(), copied: clipboard[0], linked };
+}
+
+/** Plays a choice of the tour's step to its end. Resolves to a list of what is wrong. */
+async function playChoice(index) {
+  const before = animation;
+  const { name, sides = story.sides } = story.choices[index];
+  $('#try .choice').children[index].click();
+  player.play(false);
+  await pollUntilTruthy(() => !isRequesting && (animation === before || animation?.results));
+
+  const problems = [];
+  const shown = animation?.sides.map(({ policy }) => policy);
+  if (animation === before || `${shown}` !== `${sides}`) problems.push($('#notice').textContent);
+
+  // A step whose choices have their own policies names them, as in "NGINX and Envoy".
+  const conclusion = $('#learned').textContent;
+  const hasOwnSides = story.choices.some(choice => choice.sides);
+  if (hasOwnSides && !name.split(' and ').every(proxy => conclusion.includes(proxy)))
+    problems.push(conclusion);
+  return problems;
 }
 
 /** Returns the numbers in the sentence above the animation, with spaces between them. */
@@ -114,6 +153,133 @@ async function acceptsLinkWith(sides) {
   } catch {
     return false;
   }
+}
+
+// ---- All controls -------------------------------------------------------------------------------
+
+/** Whether each control that `tryAllControls` has seen was ever enabled, by its name. */
+const wasEnabled = new Map();
+const listNeverEnabled = () => [...wasEnabled.keys()].filter(name => !wasEnabled.get(name));
+
+/** Lets the page read only the header of each animation, and check controls only when a test says so. */
+function readOnlyHeaders() {
+  player.animation = null;
+  stopRun();
+  player.show = async source => {
+    const reader = new StreamReader(source);
+    const header = new AnimationData(JSON.parse(await reader.line()));
+    reader.stream.cancel();
+    return Object.assign(header, { shown: Promise.resolve(), complete: new Promise(() => {}) });
+  };
+  window.showControls = () => SLIDERS.forEach(syncSlider);
+}
+
+/** Resolves once the page has no request in flight. */
+async function finishRequests() {
+  while (isRequesting) await new Promise(resolve => scheduler.postTask(resolve, { delay: 1 }));
+}
+
+/** Returns each slider and button that changes the scenario, with its `name`, its `reason` and a way to `use` it. */
+function listControls() {
+  const sliders = SLIDERS.map(({ label: name }) => {
+    const element = findSlider(name).lastChild;
+    const { position, refusals } = sliderStates.get(SLIDERS.find(({ label }) => label === name));
+    const isLast = refusals.slice(position + 1).every(Boolean);
+    const use = () => moveSliderBy(element.ariaLabel, isLast ? -1 : 1);
+    return { name, element, reason: noteOfSlider(name), use };
+  });
+  const buttons = findAll('#sharing button, [id$=-faults] button').map(element => ({
+    name: `${element.closest('[id]').id.replace('-faults', '')} ${element.textContent}`,
+    element,
+    reason: element.title,
+    use: () => element.click(),
+  }));
+  return [...sliders, ...buttons];
+}
+
+/**
+ * Opens a scenario, and uses each of its controls and each fault's dialog. Resolves to the names of the
+ * `disabled` controls, and to a list of `problems`.
+ */
+async function tryAllControls(toml) {
+  const problems = [];
+  const disabled = [];
+  openScenario(toml, []);
+  await finishRequests();
+  if (current.toml !== toml) return { problems: scenarioErrors, disabled };
+  player.t = 0;
+  await checkControls(0);
+  const opened = { animation, current };
+
+  /** Calls `use`, and returns the text after it. The page then goes back to the opened scenario. */
+  const tryChange = async (name, use) => {
+    await use();
+    await finishRequests();
+    const text = editorText();
+    const error = $('#notice').textContent || ($('#fault').open && $('#fault-error').textContent);
+    if (error) problems.push(`${name}: ${error}`);
+
+    for (const dialog of findAll('dialog')) dialog.close();
+    notify('');
+    ({ animation, current } = opened);
+    setEditorText(toml);
+    showControls();
+    return text;
+  };
+
+  showSharing();
+  for (const { name, element, reason, use } of listControls()) {
+    wasEnabled.set(name, wasEnabled.get(name) || !element.disabled);
+    if (element.disabled) {
+      disabled.push(name);
+      if (!reason) problems.push(`${name} is disabled without a reason`);
+    } else if (((await tryChange(name, use)) === toml) !== (element.ariaPressed === 'true')) {
+      problems.push(`${name} changes nothing, or changes what is already selected`);
+    }
+  }
+
+  for (const event of animation.events) problems.push(...(await tryDialog(event, tryChange)));
+  return { problems, disabled };
+}
+
+/** Applies the dialog of a fault unchanged and with each field changed, and then deletes the fault. */
+async function tryDialog(event, tryChange) {
+  const problems = [];
+  const toml = editorText();
+  const form = $('#fault form');
+  const apply = () => form.onsubmit(new Event('submit'));
+
+  await openFault(event);
+  const canDelete = !$('#delete').disabled;
+  if (!canDelete && !$('#delete').title) problems.push(`${event.text}: Delete has no reason`);
+  if ((await tryChange(event.text, apply)) !== toml)
+    problems.push(`${event.text}: Apply changes it`);
+
+  const readFields = () => findAll('#fault input').map(input => input.value);
+  for (const input of findAll('#fault input:enabled')) {
+    await tryChange(`${event.text}, ${input.name}`, async () => {
+      openFault(event);
+      // A slightly later start and an earlier end collide with no other fault.
+      const value = Number(input.value || animation.duration_s);
+      input.value = (value + (input.name === 'duration' ? -0.02 : 0.01)).toFixed(2) * 1;
+      const typed = readFields();
+      await apply();
+      await finishRequests();
+
+      const isSame = ({ kind, stated }) =>
+        kind === event.kind && stated.index === event.stated.index;
+      const changed = animation.events.find(isSame);
+      if (changed && !$('#fault').open) openFault(changed);
+      if (!changed || `${readFields()}` !== `${typed}`)
+        problems.push(`${event.text}: not ${typed}`);
+    });
+  }
+
+  if (!canDelete) return problems;
+  openFault(event);
+  if ((await tryChange(event.text, $('#delete').onclick)) === toml)
+    problems.push(`${event.text} stays`);
+  return problems;
 }
 
 // ---- Layout of the web UI -----------------------------------------------------------------------

@@ -38,6 +38,26 @@ fn the_tour_leads_to_the_examples() {
     assert_eq!(page.console, [""; 0]);
 }
 
+/// Each choice shows its own policies without an error, and a conclusion about those policies.
+#[test]
+#[ignore = "needs chromium"]
+fn each_choice_of_each_step_plays() {
+    let (_server, mut page) = open("");
+    let counts = page.run("tour.map(({ choices = [] }) => choices.length)");
+    let counts: Vec<usize> = serde_json::from_value(counts).expect("numbers");
+
+    for (step, count) in counts.into_iter().enumerate() {
+        page.run(&format!("location.hash = 'tour-{}'", step + 1));
+        page.wait(&format!("showsStep({step})"));
+
+        for choice in 0..count {
+            let problems = page.run(&format!("playChoice({choice})"));
+            assert_eq!(problems, json!([]), "step {}, choice {choice}", step + 1);
+        }
+    }
+    assert_eq!(page.console, [""; 0]);
+}
+
 /// In the first step of the tour, a click on a load balancer shows its view and the conclusion.
 fn select_a_load_balancer(page: &mut Browser) {
     page.wait("player.animation.name === 'stale-views' && $('.nodes button').offsetWidth");

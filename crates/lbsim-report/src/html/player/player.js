@@ -301,6 +301,7 @@ class Player {
   /** Creates the labels of the faults below the timeline. */
   showEvents() {
     const { onFault } = this.options;
+    const focused = [...this.parts.events.children].indexOf(document.activeElement);
     this.parts.events.replaceChildren();
     for (const event of this.animation.events.slice(0, MAX_LABELS)) {
       const label = document.createElement(onFault ? 'button' : 'span');
@@ -310,6 +311,8 @@ class Player {
       label.onclick = () => onFault?.(event);
       this.parts.events.append(label);
     }
+    if (focused >= 0)
+      (this.parts.events.children[focused] ?? this.range).focus({ preventScroll: true });
   }
 
   /**
@@ -412,9 +415,7 @@ class Player {
   }
 
   handleKey(event) {
-    const isTyping = event.target.closest(
-      'input:not(.plot input), select, [contenteditable], dialog',
-    );
+    const isTyping = event.target.closest('input:not(.plot input), select, textarea, dialog');
     if (!this.animation || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
 
     const action = {
@@ -424,7 +425,7 @@ class Player {
       ArrowLeft: () => this.seek(this.t - 1),
       ArrowRight: () => this.seek(this.t + 1),
     }[event.key];
-    if (!action || (event.key === ' ' && event.target.closest('button'))) return;
+    if (!action || (event.key === ' ' && event.target.closest('button, summary'))) return;
 
     event.preventDefault();
     action();
