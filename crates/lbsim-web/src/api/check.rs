@@ -48,9 +48,13 @@ impl Session {
 
         // The user cannot look up the key of a table that the file does not have yet.
         let error = invalid.errors.first()?;
-        match edits {
-            [Edit::Add { add, .. }] if error.key.starts_with(add) => Some(error.problem.clone()),
-            _ => Some(error.message()),
-        }
+        let problem = match edits {
+            [Edit::Add { add, .. }] if error.key.starts_with(add) => error.problem.clone(),
+            _ => error.message(),
+        };
+        Some(match &error.fix {
+            Some(fix) => format!("{problem}. Help: {fix}"),
+            None => problem,
+        })
     }
 }

@@ -97,7 +97,7 @@ async function loadAnimation(key, { sides = current.sides, edits = [], onResults
     abort.signal.throwIfAborted();
     if (edits.length) return rejectEdits(rejection);
     // The positions of the errors are those in the text of the request.
-    if (editorText() === toml) rejectText(rejection, key === 'open');
+    if (editorText() === toml) rejectText(rejection);
     return;
   }
 
@@ -160,11 +160,10 @@ function rejectEdits({ errors: [error], toml, too_large }) {
 }
 
 /** Shows the errors of the editor's text. */
-function rejectText({ errors, toml, too_large }, isOpening) {
+function rejectText({ errors }) {
   showErrors(errors);
   discardChange('');
   if (!animation) $('.sentence').textContent = 'The scenario file has errors.';
-  if (too_large && isOpening) offerLocalRun(errors[0], toml);
 }
 
 /** Shows the editor, and hides the animation, which is that of another scenario. */

@@ -13,7 +13,6 @@ async function copyLink() {
 }
 
 function initToolbar() {
-  $('#examples').onclick = chooseExample;
   document.body.classList.toggle('site', isSite);
 
   $('#undo').onclick = undo;
@@ -111,6 +110,7 @@ async function start() {
   guideUrl = isSite
     ? 'docs/guides/your-system.html'
     : URL.createObjectURL(new Blob([choices.guide], { type: 'text/plain;charset=utf-8' }));
+  $('#examples').onclick = chooseExample;
   addEventListener('popstate', followHistory);
 
   if (!choices.opened || recallFleet().toml !== undefined || route) return showRoute();

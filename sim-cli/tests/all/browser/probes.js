@@ -40,7 +40,7 @@ const hasStarted = () =>
 const isSettled = () => typeof animation === 'object' && animation.results && !isRequesting;
 /** Returns whether a step of the tour, counted from 0, is shown with its complete animation. */
 const showsStep = step =>
-  story?.title === tour[step].title && !isRequesting && player.animation?.results;
+  story && story.title === tour[step].title && !isRequesting && player.animation?.results;
 
 function pauseAt(t) {
   player.play(false);
