@@ -93,8 +93,13 @@ function crashNode(node) {
 }
 
 const checkFaultButtons = createCheck(
-  () => Object.values(FAULTS).flatMap(changes => Object.values(changes).map(change => change())),
+  () => [
+    ...Object.values(FAULTS).flatMap(changes => Object.values(changes).map(change => change())),
+    FAULTS.nodes.Crash(String(player.selectedNode ?? 0)),
+  ],
   refusals => {
+    player.crashRefusal = refusals.pop();
+    player.requestDraw();
     for (const target of Object.keys(FAULTS)) {
       const buttons = [...$(`#${target}-faults`).children];
       const reasons = disableRefused(buttons, refusals.splice(0, buttons.length));

@@ -29,9 +29,9 @@ function showView(view) {
   Object.assign(
     player.options,
     isFleet ? FLEET_HANDLERS : { onPolicy: null, onServers: null, onFault: null },
-    { onNode: null, loops: !isFleet },
+    { onNode: () => checkFaultButtons(), loops: !isFleet },
   );
-  Object.assign(player, { selection: [0, -1], selectedNode: null });
+  Object.assign(player, { selection: [0, -1], selectedNode: null, crashRefusal: null });
   player.setSpeed(1);
   if (!isFleet) stopRun();
   notify('');

@@ -102,7 +102,7 @@ async function readExports() {
   HTMLAnchorElement.prototype.click = () => {};
 
   for (const button of ['#save', '#copy', '#link']) await $(button).onclick();
-  const { toml: linked } = await decodeState(clipboard[1].split('.').at(-1));
+  const { toml: linked } = await decodeState(clipboard[1].split(/[#.]/).at(-1));
   return { name: file.name, saved: await file.text(), copied: clipboard[0], linked };
 }
 

@@ -158,6 +158,8 @@ class Player {
     /** The first and the last selected server. `[0, -1]` selects none. */
     this.selection = [0, -1];
     this.selectedNode = null;
+    /** Why the selected load balancer cannot be crashed, if there is a reason. */
+    this.crashRefusal = null;
     this.allowsMotion = !matchMedia('(prefers-reduced-motion: reduce)').matches;
 
     element.classList.add('animation', 'lbsim');
@@ -598,7 +600,8 @@ class Player {
     const node = animation.sides[0].frames[i].nodes[selectedNode];
     setText(crash, selectedNode === null ? '' : `Crash ${nodeName(selectedNode)}`);
     crash.hidden = !this.options.onCrashNode || !node;
-    crash.disabled = !node?.isRunning;
+    crash.disabled = !node?.isRunning || Boolean(this.crashRefusal);
+    crash.title = this.crashRefusal ?? '';
   }
 
   /** Shows the legend of the marks that the animation has. */
