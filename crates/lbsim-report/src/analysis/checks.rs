@@ -8,6 +8,10 @@ use super::report::{Cell, Row};
 
 /// One limit of the SLO, with its results at the points to which it applies.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a separate finding about the limit"
+)]
 pub struct LimitCheck {
     /// The limit that was checked.
     pub limit: Limit,
@@ -24,8 +28,11 @@ pub struct LimitCheck {
     /// for the limit that the queues must not grow.
     pub measured: Option<Measured>,
     /// Whether meeting the limit proves nothing. Timeouts and rejections keep the queues from
-    /// growing even in a service that has collapsed, and a failed request has no latency.
+    /// growing even in a service that has collapsed, a failed request has no latency, and a downtime
+    /// can still grow.
     pub is_inconclusive: bool,
+    /// Whether the limit is met everywhere, but lbsim distrusts the results of some point.
+    pub is_distrusted: bool,
 }
 
 /// The values that were compared with a limit.
@@ -36,7 +43,7 @@ pub enum Measured {
     Range([(&'static Metric, Cell); 2]),
     /// For a limit on the downtime, the longest downtime of all runs.
     LongestDowntime {
-        /// The downtime in seconds. It is not final unless all runs of its point have recovered.
+        /// The downtime in seconds. It is not final if a run that has not recovered may affect the verdict.
         cell: Cell,
         /// The limit on the downtime in seconds if some run misses it, and otherwise `None`.
         missed_limit_s: Option<f64>,
@@ -45,10 +52,11 @@ pub enum Measured {
     },
 }
 
-/// Returns one entry for each distinct limit that was checked in `rows`.
+/// Returns one entry for each distinct limit that was checked in `rows`. A reason for distrust is no limit.
 pub(crate) fn summarize(rows: &[Row]) -> Vec<LimitCheck> {
     let checks = rows.iter().flat_map(|row| &row.slo.checks);
-    let limits = unique(checks.map(|(limit, _)| limit));
+    let mut limits = unique(checks.map(|(limit, _)| limit));
+    limits.retain(|limit| !matches!(limit, Limit::Distrusted(_)));
     limits
         .into_iter()
         .map(|limit| summarize_limit(rows, limit))
@@ -66,7 +74,7 @@ fn summarize_limit(all_rows: &[Row], limit: &Limit) -> LimitCheck {
     }
 
     let measured = if limit.is_on(MetricId::DowntimeS) {
-        find_longest_downtime(&rows)
+        find_longest_downtime(limit, &rows)
     } else {
         find_judged_range(limit, &rows)
     };
@@ -81,6 +89,8 @@ fn summarize_limit(all_rows: &[Row], limit: &Limit) -> LimitCheck {
         verdicts,
         measured,
         is_inconclusive: is_met_everywhere && rows.iter().any(lacks_evidence),
+        is_distrusted: is_met_everywhere
+            && rows.iter().any(|row| row.list_distrust().next().is_some()),
     }
 }
 
@@ -94,17 +104,25 @@ fn stays_down(row: &Row) -> bool {
 }
 
 /// Returns whether `limit` was compared with a value of `row`. A latency counts only if it describes
-/// responses.
+/// responses, and the downtime of a service that stays down does not count.
 fn has_measured_value(row: &Row, limit: &Limit) -> bool {
-    row.judged_cell(limit)
-        .is_some_and(|(_, cell)| cell.no_response.is_none())
+    !limit.is_on(MetricId::DowntimeS)
+        && row
+            .judged_cell(limit)
+            .is_some_and(|(_, cell)| cell.no_response.is_none())
 }
 
-fn find_longest_downtime(rows: &[&Row]) -> Option<Measured> {
-    let downtimes = rows.iter().filter_map(|row| row.downtime);
-    let longest = downtimes.max_by(|a, b| a.max_s.total_cmp(&b.max_s))?;
+fn find_longest_downtime(limit: &Limit, rows: &[&Row]) -> Option<Measured> {
+    let downtimes = rows.iter().filter_map(|row| Some((row, row.downtime?)));
+    let (row, longest) = downtimes.max_by(|(_, a), (_, b)| a.max_s.total_cmp(&b.max_s))?;
+
+    // The verdict has taken the few runs that end above a limit for noise.
+    let is_met = row.limits_with(SloVerdict::Met).any(|met| met == limit);
+    let mut cell = Cell::from_worst_run(longest);
+    cell.estimate.is_lower_bound &= !is_met || stays_down(row);
+
     Some(Measured::LongestDowntime {
-        cell: Cell::from_worst_run(longest),
+        cell,
         missed_limit_s: rows.iter().find_map(|row| row.missed_downtime_limit_s()),
         runs: rows.iter().map(|row| row.runs).sum(),
     })

@@ -119,6 +119,54 @@ fn a_long_policy_name_does_not_make_a_phone_scroll_sideways() {
 
 #[test]
 #[ignore = "needs chromium"]
+fn print_has_every_column_and_the_files_in_legible_text() {
+    /// The size of A4 within the default margins, in pixels.
+    const PAPER: [u32; 2] = [718, 1047];
+
+    let sweep = format!(
+        "base = 'twelve.toml'\n[[zip]]\nvariant = ['{}', 'b']\nservers.0.concurrency = [4, 8]",
+        "W".repeat(130)
+    );
+    let sandbox = Sandbox::with_files(&[("twelve.toml", SCENARIO), ("sweep.toml", &sweep)]);
+    let arguments = "sweep sweep.toml --servers 3..20 --rate 600 --policy random --slo p99=150ms \
+                     --duration 2s --replications 2";
+    let mut page = start_browser();
+    page.open_file(&write_report(&sandbox, arguments, "out"));
+    page.resize(LAPTOP);
+    let widest_name =
+        page.run("Math.max(...findVisible('tbody th').map(cell => boxOf(cell).width))");
+    assert!(widest_name.as_f64() < Some(300.0), "{widest_name}");
+
+    let headers =
+        "[...new Set(findVisible('.answer thead th').map(cell => cell.textContent))].sort()";
+    let on_screen = page.run(headers);
+    page.resize(PAPER);
+    page.call("Emulation.setEmulatedMedia", json!({ "media": "print" }));
+    assert_eq!(page.run(headers), on_screen);
+
+    let is_clipped = "box => box.scrollWidth > box.clientWidth";
+    let clipped = page.run(&format!(
+        "findVisible('.scroll').filter({is_clipped}).length"
+    ));
+    assert_eq!(
+        (clipped, page.run("scrollsSideways()")),
+        (0.into(), false.into())
+    );
+
+    let font_size = "text => parseFloat(getComputedStyle(text).fontSize)";
+    let texts = "findVisible('th, td, small, p, dd, pre')";
+    let smallest_px = page.run(&format!("Math.min(...{texts}.map({font_size}))"));
+    assert!(
+        smallest_px.as_f64() >= Some(7.0 * 96.0 / 72.0),
+        "{smallest_px}"
+    );
+
+    let files = page.run("findAll('.file pre').map(file => file.checkVisibility())");
+    assert_eq!(files, json!([true, true]));
+}
+
+#[test]
+#[ignore = "needs chromium"]
 fn a_policy_has_the_same_color_in_the_figures_and_in_the_animation() {
     let mut page = open_report(
         "run --servers 4 --rate 100 --policy nginx,round_robin,haproxy --fault crash --replications 1",

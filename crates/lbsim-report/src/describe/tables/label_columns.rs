@@ -78,10 +78,11 @@ pub(super) fn label_matrix_rows(
     columns
 }
 
-fn name_column<'d>(report: &Report, dimension: &'d Dimension) -> &'d str {
+fn name_column(report: &Report, dimension: &Dimension) -> Text {
     if dimension.is_policy() {
-        "POLICY"
+        "POLICY".into()
     } else {
-        labels::axis(report, dimension)
+        // A key can contain the name of a policy or a zone.
+        style::name(labels::axis(report, dimension))
     }
 }
