@@ -92,7 +92,10 @@ pub fn tabulate(explanation: &Explanation, report: &Report, layout: Layout) -> T
     }
 
     let format_row = |label: Text, score: &Score| {
-        let p99 = metrics::format_cell(MetricId::LatencyMsP99.metric(), score.p99_ms);
+        let mut p99 = metrics::format_cell(MetricId::LatencyMsP99.metric(), score.p99_ms);
+        if score.p99_ms.is_some_and(|cell| cell.no_response.is_some()) {
+            p99.mean += &p99.suffix();
+        }
         let mut cells = vec![
             estimate_bad_requests(score, has_counts).parts.mean,
             format_errors(score, has_counts),

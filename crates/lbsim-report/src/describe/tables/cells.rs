@@ -132,7 +132,9 @@ impl<'a> CellFormatter<'a> {
             self.legend.add(INTERVAL_LEGEND);
         }
         if estimate.remark.is_some()
-            && cell.is_some_and(|cell| cell.estimate.shared_error.is_some())
+            && cell.is_some_and(|cell| {
+                cell.estimate.shared_error.is_some() && cell.no_response.is_none()
+            })
         {
             self.legend.add(INTERVAL_ENDS_LEGEND);
         }

@@ -7,24 +7,14 @@ use super::legend::Legend;
 use crate::analysis::report::{Report, Row};
 use crate::describe::common;
 use crate::describe::slo::{describe_baseline, describe_shown_downtime, describe_slo};
-use crate::describe::{Medium, labels, periods, series};
+use crate::describe::{Medium, labels};
 use crate::format::text::Text;
-
-const REPLAY_LEGEND: &str =
-    "All runs replay the same traffic, so the interval does not cover another day's traffic.";
 
 /// Returns the lines below the tables, which show the `legend`, list the limits of the SLO, and
 /// explain labels such as `#2`. The legend is wrapped at `width` characters.
 pub(super) fn write(report: &Report, legend: &Legend, medium: Medium, width: usize) -> Vec<Text> {
     let mut lines = legend.to_lines(width);
 
-    // Each run draws its own requests from a series.
-    let is_replayed = |row: &Row| {
-        row.runs > 1 && periods::has_trace(&row.scenario) && !series::has_series(&row.scenario)
-    };
-    if report.rows.iter().any(is_replayed) {
-        lines.push(REPLAY_LEGEND.into());
-    }
     if report.rows.iter().any(Row::has_stand_ins) {
         lines.push("A row without an incident shows the values of its whole run.".into());
     }

@@ -1,6 +1,7 @@
 //! Builds the *matrices*, which are tables of results that each show a single metric, with one column
 //! for each value of a swept parameter.
 
+use sim_core::metrics::columns::Feature;
 use sim_core::metrics::{Metric, MetricId};
 
 use super::cells::{CellFormatter, CellStyle, find_short_run_metric};
@@ -9,14 +10,14 @@ use super::label_columns::label_matrix_rows;
 use super::legend::explain_bound;
 use super::row_summary::{has_summary, list_summarized_texts, summarize_rows};
 use crate::analysis::comparison::Dimension;
-use crate::analysis::report::Report;
+use crate::analysis::report::{Cell, Report};
 use crate::describe::dropped_dimensions::DroppedDimensions;
 use crate::describe::page_column::explain_metric;
-use crate::describe::{Captioned, Medium, labels};
+use crate::describe::{Captioned, Medium, common, labels};
 use crate::format::metrics::{self, TrafficUnit};
-use crate::format::style;
 use crate::format::table::{Column, Table};
 use crate::format::text::{Text, text};
+use crate::format::{number, style};
 
 /// One table per metric.
 pub(super) struct Matrices {
@@ -26,7 +27,7 @@ pub(super) struct Matrices {
 }
 
 /// Builds a table for each of the `tabulated` metrics, with one column per value of `axis`, for a `width`
-/// in characters. A metric that is 0 at every point gets a line of text instead.
+/// in characters. A metric with a [constant value](Builder::find_constant) gets a line of text instead.
 pub(super) fn build(
     report: &Report,
     axis: &Dimension,
@@ -79,13 +80,13 @@ impl<'a> Builder<'a> {
             .iter()
             .any(|metric| matches!(metric.id, MetricId::Errors | MetricId::ErrorRate));
 
-        let (mut zero_metrics, mut table_metrics): (Vec<&Metric>, Vec<_>) = tabulated
+        let (mut constant_metrics, mut table_metrics): (Vec<&Metric>, Vec<_>) = tabulated
             .iter()
-            .partition(|metric| report.is_zero_everywhere(metric));
-        // Keep one table even if all metrics are 0, because the SLO verdicts need a table to appear
+            .partition(|metric| self.find_constant(metric).is_some());
+        // Keep one table even if all metrics are constant, because the SLO verdicts need a table to appear
         // in.
         if table_metrics.is_empty() {
-            table_metrics.push(zero_metrics.remove(0));
+            table_metrics.push(constant_metrics.remove(0));
         }
 
         let mut tables = Vec::new();
@@ -117,7 +118,7 @@ impl<'a> Builder<'a> {
 
             let table = self.fit_matrix(&matrix, style);
             has_room &= table.width() <= self.width;
-            let omitted: &[&Metric] = if is_first { &zero_metrics } else { &[] };
+            let omitted: &[&Metric] = if is_first { &constant_metrics } else { &[] };
             tables.push(Captioned {
                 preface: self.write_preface(metric, omitted),
                 title: Some(self.write_title(&matrix, style)),
@@ -134,6 +135,25 @@ impl<'a> Builder<'a> {
             }
         }
         Matrices { tables, has_room }
+    }
+
+    /// Returns the value of `metric` if it needs no table: it is 0 at every point, or it is a baseline that a terminal
+    /// would print in every cell.
+    fn find_constant(&self, metric: &Metric) -> Option<String> {
+        if self.report.is_zero_everywhere(metric) {
+            return Some("0".to_owned());
+        }
+        if self.medium == Medium::Page || metric.feature != Some(Feature::Baseline) {
+            return None;
+        }
+
+        let cells = self
+            .report
+            .rows
+            .iter()
+            .map(|row| row.cell(metric).map(Cell::without_half_width));
+        let value = common(cells.map(|cell| metrics::format_cell(metric, cell)))?;
+        Some(number::align([value]).concat())
     }
 
     /// Finds the dimensions whose rows would be copies in the matrix of `metric`. With `is_summarized`, the
@@ -186,13 +206,14 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Returns the preface of the table of `metric`, which names the `zero_metrics`. Those metrics get
+    /// Returns the preface of the table of `metric`, which names the `constant_metrics`. Those metrics get
     /// no tables of their own.
-    fn write_preface(&self, metric: &Metric, zero_metrics: &[&Metric]) -> Vec<String> {
+    fn write_preface(&self, metric: &Metric, constant_metrics: &[&Metric]) -> Vec<String> {
         let mut preface = Vec::new();
-        for zero_metric in zero_metrics {
-            let label = metrics::label_with_unit(zero_metric);
-            preface.push(format!("{label}: 0 at every point"));
+        for constant_metric in constant_metrics {
+            let label = metrics::label_with_unit(constant_metric);
+            let value = self.find_constant(constant_metric).unwrap_or_default();
+            preface.push(format!("{label}: {value} at every point"));
         }
 
         let has_bound = self.report.lower_bounds_ms(metric).is_some();

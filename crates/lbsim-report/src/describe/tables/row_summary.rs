@@ -5,7 +5,7 @@ use lbsim_runner::results::slo::SloVerdict;
 use sim_core::metrics::MetricId;
 
 use super::status::{format_status, is_healthy, status_column};
-use crate::analysis::comparison::{CapacityAxis, Dimension};
+use crate::analysis::comparison::Dimension;
 use crate::analysis::report::{Report, Row};
 use crate::describe::verdict::format_verdict;
 use crate::describe::{Medium, labels, overview};
@@ -37,10 +37,7 @@ pub(super) fn summarize_rows(
 
     if let Some(capacity) = &report.capacity {
         if !overview::result_holds_all_limits(report) {
-            let header = match capacity.axis {
-                CapacityAxis::Load => "HIGHEST LOAD",
-                CapacityAxis::Servers | CapacityAxis::Balancers => "SMALLEST SIZE",
-            };
+            let header = overview::name_capacity_column(capacity.axis);
             let limits = capacity.limits.iter().enumerate();
             let limits = limits
                 .map(|(row, limit)| overview::describe_capacity_limit(report, axis, row, *limit));
