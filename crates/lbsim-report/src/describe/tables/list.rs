@@ -1,5 +1,6 @@
 //! Builds the *list*, which is the table of results with one row per point and one column per metric.
 
+use std::collections::BTreeSet;
 use std::iter::once;
 
 use sim_core::metrics::Metric;
@@ -8,7 +9,9 @@ use super::cells::{CellFormatter, CellStyle, find_short_run_metric};
 use super::footnotes;
 use super::label_columns::label_points;
 use super::legend::explain_bound;
+use super::row_summary::has_summary;
 use super::status::{format_status, status_column};
+use crate::analysis::comparison::find_blank_points;
 use crate::analysis::report::Report;
 use crate::describe::page_column::name_column;
 use crate::describe::verdict::format_verdict;
@@ -21,7 +24,9 @@ use crate::format::{number, style};
 /// Builds the list. If it would be wider than `width` characters, it drops its less important columns.
 pub(super) fn build(report: &Report, medium: Medium, width: usize) -> Captioned {
     let selection = &report.metrics;
-    let points = report.order();
+    let blank_controls = find_blank_controls(report);
+    let mut points = report.order();
+    points.retain(|point| !blank_controls.contains(point));
 
     // Only a table that leads with a latency gets a row for the lower bound.
     let has_bound = selection.shown[0].id.is_latency()
@@ -55,6 +60,9 @@ pub(super) fn build(report: &Report, medium: Medium, width: usize) -> Captioned 
             footnotes.push(format!("{}: {WITH_WARMUP}", metrics::label(metric)).into());
         }
     }
+    if !blank_controls.is_empty() {
+        footnotes.push("Cases without a fault are left out if they have only zeros.".into());
+    }
     footnotes.extend(footnotes::write(report, formatter.legend(), medium, width));
 
     let table = Table::fitting(columns, width).labels(label_count);
@@ -64,6 +72,16 @@ pub(super) fn build(report: &Report, medium: Medium, width: usize) -> Captioned 
         table,
         footnotes,
     }
+}
+
+/// Returns the points without a fault whose rows would hold nothing in any column.
+fn find_blank_controls(report: &Report) -> BTreeSet<usize> {
+    let mut controls = report.find_controls();
+    for metric in report.metrics.detailed() {
+        let rows = controls.iter().map(|point| vec![*point]).collect();
+        controls = &controls & &find_blank_points(report, metric, rows, has_summary);
+    }
+    controls
 }
 
 /// Builds the columns of a list that show metrics: the main metrics, then those that are dropped

@@ -138,6 +138,14 @@ fn a_column_of_zeros_without_a_fault_is_left_out() {
 }
 
 #[test]
+fn a_list_keeps_a_row_without_a_fault_only_if_it_has_errors() {
+    for errors in [0, 3] {
+        let [table, _] = show_errors(&format!("1,none,a,{errors},1 1,crash,a,0,1"));
+        assert_eq!(table.contains("none"), errors > 0, "{table}");
+    }
+}
+
+#[test]
 fn a_count_of_the_whole_run_says_that_it_includes_the_warmup() {
     for runs in ["1,a,3 2,a,4", "1,a,3 1,b,4 2,a,5 2,b,6"] {
         for id in [MetricId::FalseFailuresTotal, MetricId::Errors] {
