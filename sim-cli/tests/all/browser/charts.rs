@@ -61,12 +61,12 @@ fn the_close_up_shows_the_downtime_of_the_table_in_a_long_run() {
         let has_label = format!("textsOf('figure text').includes('downtime {cell}')");
         assert_eq!(page.run(&has_label), true, "{cell}");
 
+        // Within the outage, a value covers 100 requests, so 25% has a standard error of 4.3%.
         let mut bad = read_line(&mut page, "");
-        bad.retain(|[_, percent]| *percent > 1.0);
+        bad.retain(|[_, percent]| (12.0..38.0).contains(percent));
         let drawn_s = bad[bad.len() - 1][0] - bad[0][0];
         let downtime_s: f64 = cell.trim_end_matches(" s").parse().expect(cell);
         assert!((drawn_s - downtime_s).abs() < 0.05, "{drawn_s} {cell}");
-        assert!((20.0..30.0).contains(&bad[0][1]), "{bad:?}");
         assert_legible_in_print(&mut page);
     }
 }
