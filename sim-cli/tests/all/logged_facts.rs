@@ -171,6 +171,31 @@ fn a_limit_on_a_route_is_judged_with_the_sampling_error_of_that_route() {
 }
 
 #[test]
+fn a_rare_route_has_a_marked_p99_and_a_wider_interval() {
+    let sandbox = HEALTHY.sandbox();
+    let options = "routes.toml --set requests.0.path=/product/77";
+    let legend = "~ too few requests of this class";
+    assert_contains(&gate(&sandbox, options).1, &[legend]);
+    assert!(!gate(&sandbox, "routes.toml").1.contains(legend));
+
+    // The times of a search are uniform up to 306 ms. Two standard errors of the median's rank among 1,800 searches are
+    // 2.4% of that range of 272 ms.
+    let metrics = read_metrics(&sandbox, "routes.toml --servers 20");
+    let median = &metrics["search.latency_ms_p50"];
+    let error_ms =
+        median["ci_high"].as_f64().expect("an end") - median["mean"].as_f64().expect("a value");
+    assert!((error_ms - 6.4).abs() < 2.0, "{error_ms}");
+}
+
+#[test]
+fn a_lasting_crash_in_a_log_shows_the_p99_of_the_whole_log() {
+    let options = "--servers 3 --rate 1.4x --fault crash --slo p99=400ms";
+    let (_, screen) = gate(&HEALTHY.sandbox(), options);
+    assert_contains(&screen, &["BASELINE P99 (ms)", "missed"]);
+    assert!(!screen.contains("P99 AT END"), "{screen}");
+}
+
+#[test]
 fn a_class_that_cannot_select_requests_is_refused_with_its_cause() {
     let sandbox = HEALTHY.sandbox();
     sandbox.write("bare.csv", "start_ms,latency_ms\n0,5\n900,7\n");

@@ -6,12 +6,16 @@ use sim_core::util::format::unique;
 
 use super::label_columns::label_points;
 use crate::analysis::report::{Report, ZONE_METRICS};
+use crate::describe::Captioned;
 use crate::format::table::{Column, Estimate, Table};
 use crate::format::text::{Text, text};
 use crate::format::{metrics, style};
 
 /// The table of all metrics shows per-zone rows for at most this many zones.
 const MAX_ZONES: usize = 6;
+
+/// The legend text for the mark `~` in the table of request classes.
+const FEW_REQUESTS_LEGEND: &str = "~ too few requests of this class";
 
 /// Builds a table with one row per metric that has a value, and one column per policy. Returns `None` if
 /// the points differ in more than the policy.
@@ -54,7 +58,7 @@ pub fn all_metrics(report: &Report) -> Option<Table> {
 
 /// Builds a table with a row for each request class of each point, with its p99 and its errors. Returns `None` if there are
 /// no classes.
-pub fn request_classes(report: &Report) -> Option<Table> {
+pub fn request_classes(report: &Report) -> Option<Captioned> {
     let classes = &report.metrics.by_class;
     let mut rows = Vec::new();
     for point in report.order() {
@@ -79,10 +83,12 @@ pub fn request_classes(report: &Report) -> Option<Table> {
         .map(|(_, class)| style::name(class[0].scope.unwrap_or_default()));
     columns.push(Column::text("class", names));
     let label_count = columns.len();
+    let mut has_marks = false;
     for (index, metric) in first.iter().enumerate() {
         let cells = rows.iter().map(|(point, class)| {
             let cell = report.rows[*point].cell(class[index]);
             let is_marked = cell.is_some_and(|cell| cell.is_marked_for_few_requests());
+            has_marks |= is_marked;
             Estimate {
                 marks: if is_marked { "~" } else { "" }.to_owned(),
                 ..metrics::format_cell(class[index], cell).into()
@@ -93,7 +99,12 @@ pub fn request_classes(report: &Report) -> Option<Table> {
             cells,
         ));
     }
-    Some(Table::fitting(columns, usize::MAX).labels(label_count))
+    Some(Captioned {
+        preface: Vec::new(),
+        title: None,
+        table: Table::fitting(columns, usize::MAX).labels(label_count),
+        footnotes: Vec::from_iter(has_marks.then(|| FEW_REQUESTS_LEGEND.into())),
+    })
 }
 
 /// Builds a table that describes each policy in one line.
