@@ -9,20 +9,20 @@ use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::request::Request;
 
-/// The line of a request comes at most this many requests after the event of its failure. Only the response lies between
-/// the two lines.
-const MAX_DISTANCE: usize = 100;
+/// The line of a request comes at most this many lines of requests after the event of its failure, because only the
+/// response lies between the two. With a longer distance, other failures would often match by chance.
+const MAX_DISTANCE: usize = 10;
 
-/// The time from the end of a request to the event of its failure, if the application logs the request first.
-const MAX_DELAY_NS: Nanos = 10 * MILLISECOND;
+/// The time that can pass between the two lines even if the request takes no time.
+const MIN_MARGIN_NS: Nanos = 10 * MILLISECOND;
 
 /// Parsed lines in the order of the file, from which the requests are taken.
 #[derive(Default)]
 pub struct ParsedLines {
     /// Each request, and whether it is only the event of a failure.
     lines: VecDeque<(Request, bool)>,
-    /// The last failed request with a duration that was taken.
-    last_failure: Option<Request>,
+    /// The last request with a duration that was taken.
+    previous: Option<Request>,
 }
 
 /// A line that [`ParsedLines::pop`] has taken.
@@ -48,22 +48,21 @@ impl ParsedLines {
     pub fn pop(&mut self, resolution_ns: Nanos) -> Option<Line> {
         let (first, is_failure_event) = self.lines.pop_front()?;
         if !is_failure_event {
-            if !first.is_success {
-                self.last_failure = Some(first);
-            }
+            self.previous = Some(first);
             return Some(Line::Request(first));
         }
 
-        let margin_ns = resolution_ns.max(MAX_DELAY_NS);
         let is_same_failure = |request: &Request| {
+            // It can be wrong whether the time of the request is its start or its end.
+            let margin_ns = request.latency_ns() + resolution_ns.max(MIN_MARGIN_NS);
             let start_ns = request.arrived_ns.saturating_sub_unsigned(margin_ns);
             let end_ns = request.end_ns().saturating_add_unsigned(margin_ns);
             !request.is_success
-                && request.is_internal_error == first.is_internal_error
+                && request.route == first.route
                 && (start_ns..=end_ns).contains(&first.arrived_ns)
         };
         let mut later = self.lines.iter().take(MAX_DISTANCE);
-        let has_own_line = self.last_failure.as_ref().is_some_and(is_same_failure)
+        let has_own_line = self.previous.as_ref().is_some_and(is_same_failure)
             || later.any(|(request, is_event)| !is_event && is_same_failure(request));
         Some(if has_own_line {
             Line::Repetition
@@ -82,11 +81,11 @@ mod tests {
     use crate::tests::{open, write_temporary_file};
 
     fn event(at_ms: usize, status: u16) -> String {
-        format!("{{\"end_ms\":{at_ms},\"status\":{status},\"msg\":\"failed\"}}\n")
+        format!("{{\"end_ms\":{at_ms},\"status\":{status},\"path\":\"/a\"}}\n")
     }
 
     fn request(end_ms: usize, status: u16) -> String {
-        format!("{{\"end_ms\":{end_ms},\"status\":{status},\"took_ms\":50}}\n")
+        format!("{{\"end_ms\":{end_ms},\"status\":{status},\"path\":\"/a\",\"took_ms\":50}}\n")
     }
 
     /// Returns the requests among `lines`, and how many of them have status 500.
@@ -107,23 +106,28 @@ mod tests {
             (vec![event(990, 500), event(991, 500)], (2, 2)),
             (vec![event(990, 503)], (1, 0)),
             (vec![event(990, 404), event(991, 200)], (0, 0)),
-            (vec!["{\"status\":500}\n".to_owned()], (0, 0)),
+            (vec![event(990, 500).replace("end_ms", "try")], (0, 0)),
+            (vec![event(990, 500).replace("path", "called")], (0, 0)),
+            (
+                vec![event(990, 500).replace("/a", "/b"), request(1_000, 500)],
+                (2, 2),
+            ),
             (
                 vec![event(960, 500), event(990, 500), request(1_000, 500)],
                 (1, 1),
             ),
             (vec![event(990, 500), request(1_000, 200)], (2, 1)),
-            (vec![event(990, 500), request(1_000, 503)], (2, 1)),
-            (vec![event(939, 500), request(1_000, 500)], (2, 2)),
-            (vec![request(1_000, 500), event(1_010, 500)], (1, 1)),
-            (vec![request(1_000, 500), event(1_011, 500)], (2, 2)),
+            (vec![event(990, 500), request(1_000, 502)], (1, 0)),
+            (vec![event(889, 500), request(1_000, 500)], (2, 2)),
+            (vec![request(1_000, 500), event(1_060, 500)], (1, 1)),
+            (vec![request(1_000, 500), event(1_061, 500)], (2, 2)),
         ] {
             assert_eq!(count(&lines), expected, "{lines:?}");
         }
     }
 
     #[test]
-    fn the_line_of_a_failed_request_is_found_among_the_next_hundred() {
+    fn the_line_of_a_failed_request_is_found_among_the_next_ten() {
         for (between, errors) in [(MAX_DISTANCE - 1, 1), (MAX_DISTANCE, 2)] {
             let mut lines = vec![event(990, 500)];
             lines.extend(vec![request(995, 200); between]);

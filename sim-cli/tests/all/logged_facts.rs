@@ -341,6 +341,7 @@ fn the_errors_of_the_log_miss_only_a_stated_limit() {
         ("--slo errors=700", 0),
         ("--slo errors=500", 1),
         ("--slo ok=11700", 1),
+        ("--slo baseline_error_rate=1% --fault crash", 1),
         ("--slo goodput_per_s=97", 1),
         ("--slo search.errors=500", 1),
         ("--slo errors=20% --timeout 250ms", 0),

@@ -19,7 +19,7 @@ pub fn describe(assertion: &Assertion) -> Text {
         is_censored,
         no_response,
         distrust,
-        is_refuted_by_log,
+        logged_error_rate,
         pass,
     } = assertion;
     let mean = mean.map_or("unknown".to_owned(), number::plain);
@@ -32,9 +32,9 @@ pub fn describe(assertion: &Assertion) -> Text {
         None => "",
     };
     let doubt = distrust.map(|distrust| format!(", but unreliable: {}", distrust.name()));
-    let remark = match &doubt {
-        _ if *is_refuted_by_log => ", plus the errors in the log",
-        Some(doubt) if no_response.is_none() => doubt,
+    let remark = match (logged_error_rate, &doubt) {
+        (Some(rate), _) => &format!(", plus {} errors in the log", number::percentage(*rate)),
+        (_, Some(doubt)) if no_response.is_none() => doubt,
         _ => remark,
     };
     let result = if *pass {

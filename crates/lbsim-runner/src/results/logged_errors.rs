@@ -4,67 +4,55 @@
 use sim_core::metrics::MetricId;
 
 use super::Point;
-use super::slo::IncidentRule;
 use crate::study::Expectation;
 
 impl Point {
     /// Returns whether the responses with status 500 in the log break a stated limit of the SLO.
     pub(super) fn misses_slo_by_logged_errors(&self) -> bool {
-        let is_afterward = self.incident_rule() == Some(IncidentRule::Afterward);
         let mut bounds = self.study.slo.bounds().iter();
-        bounds.any(|bound| self.compare_with_log(bound, is_afterward && bound.limit().is_some()))
+        bounds.any(|bound| self.find_refuting_error_rate(bound).is_some())
     }
 
-    /// Returns whether the responses with status 500 in the log break `bound` over the whole run.
-    pub fn is_refuted_by_log(&self, bound: &Expectation) -> bool {
-        self.compare_with_log(bound, false)
-    }
-
-    /// Returns whether the logged errors break `bound` alone, or together with simulated errors that do not.
-    /// `is_afterward` says that the bound applies after the incident.
-    fn compare_with_log(&self, bound: &Expectation, is_afterward: bool) -> bool {
+    /// Returns the share of status 500 in the log, if these errors break `bound` alone, or together with simulated errors
+    /// that do not. All limits apply to the whole of a log, because its traffic changes.
+    pub fn find_refuting_error_rate(&self, bound: &Expectation) -> Option<f64> {
         let metric = bound.metric;
         let logged = self.find_logged_error_rate(metric.scope);
         if logged <= 0.0 || bound.is_off() {
-            return false;
+            return None;
         }
 
+        // Each of these metrics is a multiple of the share of the errors, or of the share of the successes.
         let observe = |id: MetricId| {
             self.observed(metric.scope.map_or(id.into(), |class| id.in_scope(class)))
         };
-        let arrived = || observe(MetricId::Arrived).max(1.0);
-        let simulated = match metric.id {
-            MetricId::ErrorResponses => observe(MetricId::ErrorResponses) / arrived(),
-            MetricId::AfterwardErrorRate => observe(MetricId::AfterwardErrorRate),
-            _ if is_afterward => observe(MetricId::AfterwardErrorRate),
-            _ => observe(MetricId::ErrorRate),
-        };
-
-        // Each of these metrics is a multiple of the share of the errors, or of the share of the successes.
         let (counts_errors, factor) = match metric.id {
-            MetricId::ErrorRate | MetricId::AfterwardErrorRate => (true, 1.0),
-            MetricId::Errors | MetricId::ErrorResponses => (true, arrived()),
-            MetricId::SuccessRate => (false, 1.0),
-            MetricId::Ok => (false, arrived()),
-            MetricId::GoodputPerS if simulated < 1.0 => {
-                (false, observe(MetricId::GoodputPerS) / (1.0 - simulated))
+            MetricId::ErrorRate
+            | MetricId::DuringErrorRate
+            | MetricId::AfterwardErrorRate
+            | MetricId::BaselineErrorRate => (true, 1.0),
+            MetricId::Errors | MetricId::ErrorResponses | MetricId::BaselineErrors => {
+                (true, observe(MetricId::Arrived))
             }
-            _ => return false,
+            MetricId::SuccessRate => (false, 1.0),
+            MetricId::Ok => (false, observe(MetricId::Arrived)),
+            MetricId::GoodputPerS => (
+                false,
+                observe(MetricId::GoodputPerS) / observe(MetricId::SuccessRate),
+            ),
+            _ => return None,
         };
-        if counts_errors != bound.comparison.is_upper_bound() {
-            return false;
+        if counts_errors != bound.comparison.is_upper_bound() || !factor.is_normal() {
+            return None;
         }
 
-        let accepts = |error_rate: f64| {
-            let share = if counts_errors {
-                error_rate
-            } else {
-                1.0 - error_rate
-            };
-            bound.accepts(factor * share)
-        };
+        // This converts an error rate to the share that the metric counts, and also that share to an error rate.
+        let convert = |share: f64| if counts_errors { share } else { 1.0 - share };
+        let accepts = |error_rate: f64| bound.accepts(factor * convert(error_rate));
+        let simulated = convert(observe(metric.id) / factor);
         let combined = logged + (1.0 - logged) * simulated;
-        (accepts(0.0) && !accepts(logged)) || (accepts(simulated) && !accepts(combined))
+        let is_broken_alone = accepts(0.0) && !accepts(logged);
+        (is_broken_alone || (accepts(simulated) && !accepts(combined))).then_some(logged)
     }
 
     /// Returns the share of status 500 in the log, among the requests of `class` or else among all.

@@ -60,15 +60,11 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Returns the values of all `samples` as one sample.
-    pub fn combine(samples: &[Self]) -> Self {
-        let mut all = Self::default();
-        for sample in samples {
-            all.count += sample.count;
-            all.sum += sample.sum;
-            all.squares += sample.squares;
-        }
-        all
+    /// Adds the values of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        self.count += other.count;
+        self.sum += other.sum;
+        self.squares += other.squares;
     }
 
     /// Adds one value.
@@ -85,17 +81,21 @@ impl Sample {
 
     /// Returns by how much the mean exceeds that of `other`, or 0 if they are within this many `standard_errors`.
     pub fn find_clear_difference(&self, other: &Self, standard_errors: f64) -> f64 {
-        if self.count < 2.0 || other.count < 2.0 {
+        let Some(error) = self.find_error_of_difference(other) else {
             return 0.0;
-        }
-
+        };
         let difference = self.mean() - other.mean();
-        let error = (self.variance_of_mean() + other.variance_of_mean()).sqrt();
         if difference.abs() > standard_errors * error {
             difference
         } else {
             0.0
         }
+    }
+
+    /// Returns the standard error of the difference from the mean of `other`, if both have at least two values.
+    pub fn find_error_of_difference(&self, other: &Self) -> Option<f64> {
+        (self.count >= 2.0 && other.count >= 2.0)
+            .then(|| (self.variance_of_mean() + other.variance_of_mean()).sqrt())
     }
 
     /// Returns the square of the mean's standard error. There must be at least two values.

@@ -4,6 +4,7 @@
 //! speed of the logged server from each time, and the simulated server applies its own.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use sim_core::util::time::Nanos;
@@ -21,18 +22,19 @@ const STANDARD_ERRORS: f64 = 3.0;
 const MIN_REQUESTS: f64 = 20.0;
 
 /// The log is divided into this many periods with equally many requests. An episode across the middle of the log changes
-/// both halves, but a lasting speed also changes most periods.
+/// both halves, but not the median period.
 const PERIODS: usize = 10;
+const HALVES: [Range<usize>; 2] = [0..PERIODS / 2, PERIODS / 2..PERIODS];
 
 /// The speed of each server that differs from the median server, which has speed 1.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Speeds(Vec<(ServerId, f64)>);
 
-/// The times of one server.
-#[derive(Default)]
+/// The times of some requests.
+#[derive(Clone, Copy, Default)]
 struct Times {
-    /// The logarithms of the times in each period of the log, minus the mean logarithm of their route.
-    periods: [Sample; PERIODS],
+    /// The logarithms of the times, minus the mean logarithm of their route.
+    logarithms: Sample,
     /// The sum of the times.
     actual_ns: f64,
     /// That sum if each request had taken the mean of its route.
@@ -40,38 +42,79 @@ struct Times {
 }
 
 impl Times {
-    fn sum_halves(&self) -> [Sample; 2] {
-        let (first, second) = self.periods.split_at(PERIODS / 2);
-        [first, second].map(Sample::combine)
+    fn add(&mut self, other: &Self) {
+        self.logarithms.merge(&other.logarithms);
+        self.actual_ns += other.actual_ns;
+        self.expected_ns += other.expected_ns;
     }
 
-    /// Returns how many times as long as usual a typical request takes, and how many times as long all of them take.
-    fn measure_slowness(&self) -> [f64; 2] {
-        [
-            libm::exp(Sample::combine(&self.periods).mean()),
-            self.actual_ns / self.expected_ns,
-        ]
-    }
-
-    /// Returns whether the times are clearly longer than those of `usual` in both halves, or clearly shorter in both. Most
-    /// periods must show at least half of that difference.
-    fn differs_from(&self, usual: &Self) -> bool {
-        let (halves, usual_halves) = (self.sum_halves(), usual.sum_halves());
-        let [first, second] = [0, 1]
-            .map(|half| halves[half].find_clear_difference(&usual_halves[half], STANDARD_ERRORS));
-        if first * second <= 0.0 || first.abs().min(second.abs()) <= libm::log(MIN_FACTOR) {
-            return false;
+    /// Returns the logarithm of how many times as long these times are as the `usual` ones, or 0 unless they clearly differ.
+    fn find_clear_difference(&self, usual: &Self) -> f64 {
+        let difference = self
+            .logarithms
+            .find_clear_difference(&usual.logarithms, STANDARD_ERRORS);
+        if difference.abs() > libm::log(MIN_FACTOR) {
+            difference
+        } else {
+            0.0
         }
+    }
+}
 
-        let (mut compared, mut differing) = (0, 0);
-        for (own, usual) in self.periods.iter().zip(&usual.periods) {
-            if own.count > 0.0 && usual.count > 0.0 {
-                let share = (own.mean() - usual.mean()) / f64::midpoint(first, second);
-                compared += 1;
-                differing += usize::from(share >= 0.5);
+/// The times of a server in each period of the log.
+#[derive(Default)]
+struct History([Times; PERIODS]);
+
+impl History {
+    fn sum(&self, periods: impl IntoIterator<Item = usize>) -> Times {
+        let mut sum = Times::default();
+        for period in periods {
+            sum.add(&self.0[period]);
+        }
+        sum
+    }
+
+    /// Returns whether the times are clearly longer than the `usual` ones in both halves, or clearly shorter in both.
+    fn differs_from(&self, usual: &Self) -> bool {
+        let [first, second] = HALVES.map(|half| {
+            self.sum(half.clone())
+                .find_clear_difference(&usual.sum(half))
+        });
+        first * second > 0.0
+    }
+
+    /// Lists the periods that show the lasting difference from the `usual` times: all but those that clearly depart from
+    /// the median period.
+    fn list_lasting_periods(&self, usual: &Self) -> Vec<usize> {
+        let mut periods = Vec::new();
+        for (period, (own, usual)) in self.0.iter().zip(&usual.0).enumerate() {
+            let (own, usual) = (&own.logarithms, &usual.logarithms);
+            if let Some(error) = own.find_error_of_difference(usual) {
+                periods.push((period, own.mean() - usual.mean(), error));
             }
         }
-        2 * differing > compared
+        periods.sort_by(|a, b| a.1.total_cmp(&b.1));
+        let median = periods
+            .get(periods.len() / 2)
+            .map_or(0.0, |period| period.1);
+
+        periods.retain(|(_, difference, error)| {
+            (difference - median).abs() <= libm::log(MIN_FACTOR).max(STANDARD_ERRORS * error)
+        });
+        periods.into_iter().map(|(period, ..)| period).collect()
+    }
+
+    /// Returns the lasting speed relative to the `usual` times, unless it is close to 1.
+    fn measure_speed(&self, usual: &Self) -> Option<f64> {
+        let periods = self.list_lasting_periods(usual);
+        let [own, usual] = [self, usual].map(|history| history.sum(periods.iter().copied()));
+        let typical = libm::exp(-own.find_clear_difference(&usual));
+        let total = (usual.actual_ns / usual.expected_ns) / (own.actual_ns / own.expected_ns);
+
+        // Chance changes the typical request far less than the sum. But a longer network path, which takes no
+        // capacity, changes it far more. The measure that is closer to 1 counts.
+        let speed = total.clamp(typical.min(1.0), typical.max(1.0));
+        (speed.max(1.0 / speed) > MIN_FACTOR).then_some(speed)
     }
 }
 
@@ -82,39 +125,32 @@ impl Speeds {
             (1..PERIODS).filter_map(|period| requests.get(period * requests.len() / PERIODS));
         let starts_ns: Vec<i64> = starts.map(|request| request.start_ns).collect();
         let mut servers = sum_by_server(routes, &starts_ns);
-        servers.retain(|(_, times)| {
-            times
-                .sum_halves()
-                .iter()
-                .all(|half| half.count >= MIN_REQUESTS)
+        servers.retain(|(_, history)| {
+            let mut halves = HALVES.into_iter();
+            halves.all(|half| history.sum(half).logarithms.count >= MIN_REQUESTS)
         });
-        servers.sort_by(|a, b| a.1.measure_slowness()[0].total_cmp(&b.1.measure_slowness()[0]));
+        let find_mean = |history: &History| history.sum(0..PERIODS).logarithms.mean();
+        servers.sort_by(|a, b| find_mean(&a.1).total_cmp(&find_mean(&b.1)));
         let Some((_, median)) = servers.get(servers.len().saturating_sub(1) / 2) else {
             return Self::default();
         };
 
         // A busy server's latency is very sensitive to its speed, so all usual servers together are the measure.
-        let (unusual, usual): (Vec<_>, Vec<_>) = servers
-            .iter()
-            .partition(|(_, times)| times.differs_from(median));
-        let mean = |index: usize| {
-            let slowness = usual
-                .iter()
-                .map(|(_, times)| times.measure_slowness()[index]);
-            slowness.sum::<f64>() / usual.len() as f64
-        };
-        let usual_slowness = [mean(0), mean(1)];
+        let mut usual = History::default();
+        let mut unusual = Vec::new();
+        for (server, history) in &servers {
+            if history.differs_from(median) {
+                unusual.push((*server, history));
+                continue;
+            }
+            for (sum, times) in usual.0.iter_mut().zip(&history.0) {
+                sum.add(times);
+            }
+        }
 
         let mut speeds = Vec::new();
-        for (server, times) in unusual {
-            // Chance changes the typical request far less than the sum. But a longer network path, which takes no
-            // capacity, changes it far more. The measure that is closer to 1 counts.
-            let [typical, total] =
-                [0, 1].map(|index| usual_slowness[index] / times.measure_slowness()[index]);
-            let speed = total.clamp(typical.min(1.0), typical.max(1.0));
-            if speed.max(1.0 / speed) > MIN_FACTOR {
-                speeds.push((*server, speed));
-            }
+        for (server, history) in unusual {
+            speeds.extend(history.measure_speed(&usual).map(|speed| (server, speed)));
         }
         Self::merge_similar(speeds)
     }
@@ -156,8 +192,8 @@ impl Speeds {
 }
 
 /// Adds up the times of each named server. `starts_ns` has the start of each period but the first.
-fn sum_by_server(routes: &[Vec<Served<'_>>], starts_ns: &[i64]) -> Vec<(ServerId, Times)> {
-    let mut servers: BTreeMap<ServerId, Times> = BTreeMap::new();
+fn sum_by_server(routes: &[Vec<Served<'_>>], starts_ns: &[i64]) -> Vec<(ServerId, History)> {
+    let mut servers: BTreeMap<ServerId, History> = BTreeMap::new();
     // A request that is alone in its route would only make its server look usual.
     for route in routes.iter().filter(|route| route.len() > 1) {
         let times_ns = || route.iter().map(|request| request.service_ns as f64);
@@ -169,9 +205,9 @@ fn sum_by_server(routes: &[Vec<Served<'_>>], starts_ns: &[i64]) -> Vec<(ServerId
             let Some(server) = request.logged.named_server() else {
                 continue;
             };
-            let times = servers.entry(server).or_default();
             let period = starts_ns.partition_point(|ns| *ns <= request.start_ns);
-            times.periods[period].add(logarithm - mean_logarithm);
+            let times = &mut servers.entry(server).or_default().0[period];
+            times.logarithms.add(logarithm - mean_logarithm);
             times.actual_ns += request.service_ns as f64;
             times.expected_ns += mean_ns;
         }

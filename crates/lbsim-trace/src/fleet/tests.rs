@@ -355,7 +355,7 @@ fn only_servers_that_succeed_at_the_same_time_count() {
 }
 
 #[test]
-fn a_server_gets_a_speed_only_if_it_differs_in_both_halves_and_most_periods_of_the_log() {
+fn a_server_gets_a_speed_only_if_it_differs_in_both_halves_and_the_median_period() {
     type Change = fn(u64, &mut Line);
     let cases: [(Change, Option<f64>); 6] = [
         (
@@ -397,6 +397,24 @@ fn a_server_gets_a_speed_only_if_it_differs_in_both_halves_and_most_periods_of_t
                 (summary.mean_service_ns.expect("a mean") / MILLISECOND).abs_diff(mean_ms) <= 1
             );
         }
+    }
+}
+
+#[test]
+fn an_episode_does_not_change_the_speed_that_a_server_has_for_most_of_the_log() {
+    type Change = fn(u64, &mut Line);
+    let cases: [Change; 2] = [
+        |number, line| line.service *= 1 + line.server * if number / 500 == 3 { 30 } else { 2 },
+        |number, line| line.service *= 1 + line.server * if number < 1_500 { 0 } else { 2 },
+    ];
+    for change in cases {
+        let log = format_log(&simulate(4_000, AMPLE, change));
+        let (summary, _) = replay(&log, &TraceConfig::default()).expect("valid");
+        let speeds = summary.speeds.list();
+        assert!(
+            matches!(speeds[..], [speed] if (speed - 1.0 / 3.0).abs() < 0.03),
+            "{speeds:?}"
+        );
     }
 }
 

@@ -110,14 +110,18 @@ fn choose_rate<'s>(numbers: &[&'s Column]) -> Result<Candidate<'s>, UserError> {
     if rates.len() > 1 {
         let columns: Vec<&Column> = rates.iter().map(|rate| rate.column).collect();
         let error = ask_for_rate("the series has several rates", &columns);
-        return Err(error.with_help("for the traffic of all, export their sum"));
+        return Err(error.with_help("if each is a part of the traffic, export their sum"));
     }
 
     match rates.pop() {
         Some(rate) if rate_names::is_named_as_other_quantity(&rate.column.name) => {
             let problem = "by its name, the only rate of the series does not count all requests";
-            let help = "otherwise, export the rate of all requests, whatever their status is";
-            Err(ask_for_rate(problem, &[rate.column]).with_help(help))
+            Err(UserError::new(problem)
+                .with_help("export the rate of all requests, whatever their status is")
+                .with_help(format!(
+                    "if this is that rate: {}",
+                    offer_field(rate.column)
+                )))
         }
         Some(rate) => Ok(rate),
         None => {
@@ -132,14 +136,16 @@ fn choose_rate<'s>(numbers: &[&'s Column]) -> Result<Candidate<'s>, UserError> {
 
 /// Returns the field that the key `series` names, with the `stated` unit or else with its own.
 fn find_stated<'s>(stated: &str, sample: &'s Sample<'_>) -> Result<Candidate<'s>, UserError> {
-    let find = |name: &str| sample.find_named(name);
-    if let Some(column) = find(stated) {
+    if let Some(column) = sample.find_named(stated) {
         let problem = "the rate of the series has no unit";
         return read_unit(column).ok_or_else(|| ask_for_rate(problem, &[column]));
     }
 
     for (unit, per_ns) in STATED_UNITS {
-        if let Some(column) = stated.strip_suffix(unit).and_then(find) {
+        if let Some(column) = stated
+            .strip_suffix(unit)
+            .and_then(|name| sample.find_named(name))
+        {
             return Ok(Candidate { column, per_ns });
         }
     }
@@ -192,13 +198,9 @@ fn ask_for_rate(problem: &str, columns: &[&Column]) -> UserError {
     let mut help = "state the field with the request rate:".to_owned();
     let mut lacks_unit = false;
     for column in columns.iter().take(MAX_OFFERED_FIELDS) {
-        let has_unit = read_unit(column).is_some();
-        lacks_unit |= !has_unit;
-        // A terminal would obey the control characters in a name.
-        let name = column.name.replace(char::is_control, "?");
-        let unit = if has_unit { "" } else { "/s" };
-        help += "\n    --set ";
-        help += &shell_quote(&format!("{TRACE_KEY}.series={name}{unit}"));
+        lacks_unit |= read_unit(column).is_none();
+        help += "\n    ";
+        help += &offer_field(column);
     }
 
     let mut error = UserError::new(problem).with_help(help);
@@ -211,6 +213,19 @@ fn ask_for_rate(problem: &str, columns: &[&Column]) -> UserError {
         error = error.with_help("if the values are a running total, export its `rate()` instead");
     }
     error
+}
+
+/// Returns the option that makes `column` the rate.
+fn offer_field(column: &Column) -> String {
+    // A terminal would obey the control characters in a name.
+    let name = column.name.replace(char::is_control, "?");
+    let unit = if read_unit(column).is_some() {
+        ""
+    } else {
+        "/s"
+    };
+    let assignment = format!("{TRACE_KEY}.series={name}{unit}");
+    format!("--set {}", shell_quote(&assignment))
 }
 
 /// Fails if `config` states something about single requests, which a series does not have.

@@ -128,12 +128,14 @@ impl<'a> Entry<'a> {
         matches!(self.status, 100..=498) && self.status != STATUS_TOO_MANY_REQUESTS
     }
 
-    /// Returns whether the line has a time and a 5xx, but lacks the duration of the other requests. Another line may
-    /// describe the same request. The known programs give every request a duration.
+    /// Returns whether the line has a 5xx, and the time and the path of a request, but lacks its duration. Another line
+    /// may describe the same request. The known programs give every request a duration.
     pub fn is_failure_event(&self) -> bool {
+        let has = |part: Part| !self.text(part).is_empty();
         self.lacks_duration()
             && self.log.program.name.is_empty()
-            && !self.text(Part::Time).is_empty()
+            && has(Part::Time)
+            && self.log.path().is_none_or(has)
             && matches!(
                 values::parse_status(self.text(Part::Status)),
                 Some(500..600)

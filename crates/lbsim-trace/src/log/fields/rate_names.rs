@@ -23,28 +23,32 @@ const RATE_TEXTS: [&str; 8] = [
     "totalrequests",
 ];
 
-/// Words in the name of a rate that does not count all requests.
-const OTHER_WORDS: [&str; 15] = [
-    "error", "errors", "failed", "failure", "failures", "timeouts", "retries", "bytes", "bits",
-    "kb", "mb", "cpu", "tokens", "bucket", "quantile",
+/// Words for requests that have not succeeded.
+const FAILURE_WORDS: [&str; 8] = [
+    "error", "errors", "failed", "failure", "failures", "timeout", "timeouts", "retries",
 ];
 
-/// Words in the name of a label that divides requests by how they ended, such as Prometheus's `code` and `le`, Micrometer's
-/// `outcome` and `exception`, and Linkerd's `classification`.
-const OUTCOME_WORDS: [&str; 12] = [
-    "code",
+/// Words in the name of a rate that counts no requests.
+const OTHER_WORDS: [&str; 8] = [
+    "bytes", "bits", "kb", "mb", "cpu", "tokens", "bucket", "quantile",
+];
+
+/// Words in the name of a label that divides requests by how they ended, such as Micrometer's `outcome` and `exception`,
+/// Istio's `response_code` and Linkerd's `classification`.
+const OUTCOME_WORDS: [&str; 9] = [
     "status",
     "statuscode",
+    "response",
     "outcome",
     "result",
     "success",
     "error",
-    "failed",
     "exception",
     "classification",
-    "flags",
-    "le",
 ];
+
+/// The whole names of other such labels. Many labels that end in `code` are no outcome.
+const OUTCOME_LABELS: [&str; 4] = ["code", "grpc_code", "http_code", "le"];
 
 /// Returns whether a field with this `name` may hold a rate or a count of requests.
 pub fn is_named_like_rate(name: &str) -> bool {
@@ -66,33 +70,49 @@ pub fn is_named_as_count(name: &str) -> bool {
 /// query that selects requests by their status.
 pub fn is_named_as_other_quantity(name: &str) -> bool {
     let (name, labels) = split_labels(name);
+    let words = split_name(&name);
+    let is_other = |word: &String| is_outcome(word) || OTHER_WORDS.contains(&word.as_str());
+    // Any other number can be a part of an address or of the name of a pod.
+    let is_status_legend = match &words[..] {
+        [first, ..] if is_status(first) => {
+            words.get(1).is_none_or(|word| word.parse::<u8>().is_err())
+        }
+        _ => words.array_windows().any(|[before, word]| {
+            matches!(before.as_str(), "http" | "status" | "code") && is_status(word)
+        }),
+    };
+
     // The `_sum` of a histogram adds up durations.
     name.contains("_sum[")
-        || split_name(&name).iter().any(|word| is_other_word(word))
+        || is_status_legend
+        || words.iter().any(is_other)
         || labels.iter().any(|label| selects_other_quantity(label))
 }
 
-/// Returns whether a lowercase `word` is one of [`OTHER_WORDS`], or a status such as `503` or `5xx`.
-fn is_other_word(word: &str) -> bool {
-    let is_status = matches!(
-        word.as_bytes(),
-        [b'2'..=b'5', b'x', b'x'] | [b'2'..=b'5', b'0'..=b'2', b'0'..=b'9']
-    );
-    is_status || OTHER_WORDS.contains(&word)
+fn is_status(word: &str) -> bool {
+    matches!(word.parse(), Ok(200..600_u16))
+}
+
+/// Returns whether a lowercase `word` is one of [`FAILURE_WORDS`], or a class of statuses such as `5xx`.
+fn is_outcome(word: &str) -> bool {
+    FAILURE_WORDS.contains(&word) || matches!(word.as_bytes(), [b'2'..=b'5', b'x', b'x'])
 }
 
 /// Returns whether a `label` such as `code=~"5.."` keeps only the requests with some outcomes, or names another metric.
 fn selects_other_quantity(label: &str) -> bool {
-    let (name, condition) = label.split_at(label.find(['=', '!']).unwrap_or(0));
-    if name.trim() == "__name__" {
+    let label = label.replace([' ', '"', '\''], "");
+    let (name, condition) = label.split_at(label.find(['=', '!', ':']).unwrap_or(0));
+    if name == "__name__" {
         return is_named_as_other_quantity(condition);
     }
 
     // Grafana writes the choice "All" as one of these.
-    let condition = condition.replace([' ', '"', '\''], "");
-    let keeps_all = matches!(&*condition, "=~.*" | "=~.+");
-    let is_outcome = |word: &String| OUTCOME_WORDS.contains(&word.as_str());
-    !keeps_all && split_name(name).iter().any(is_outcome)
+    let keeps_all = matches!(condition, "=~.*" | "=~.+" | "!=");
+    let has_outcome_word = |word: &String| OUTCOME_WORDS.contains(&word.as_str());
+    !keeps_all
+        && (OUTCOME_LABELS.contains(&name)
+            || split_name(name).iter().any(has_outcome_word)
+            || is_outcome(&condition.trim_start_matches(['=', '~', ':']).to_lowercase()))
 }
 
 /// Returns the time to which each value refers, if `name` shows it: a second for `req/s` or PromQL's `rate(...)`, and
