@@ -354,11 +354,21 @@ fn the_errors_of_the_log_miss_only_a_stated_limit() {
         let (code, screen) = gate(&sandbox, &format!("routes.toml {options}"));
         assert_eq!(code, expected, "{options}: {screen}");
         assert_eq!(
-            screen.contains("errors in the log"),
+            screen.contains("(error rate of the log)") || screen.contains("% errors in the log"),
             expected == 1,
             "{screen}"
         );
         assert_contains(&screen, &["% (status 500)"]);
         assert!(!screen.contains("--why"), "{screen}");
     }
+
+    let (_, screen) = gate(&sandbox, "--slo p99=2s");
+    assert_contains(&screen, &["by default: simulated error rate <= 1%"]);
+    gate(&sandbox, "--slo errors=4% --out report");
+    let report = sandbox.read("report/report.html");
+    let item = report.split("<li>").find(|item| item.contains("≤ 4%"));
+    assert!(
+        item.is_some_and(|item| item.starts_with("<i class=\"sign missed\"")),
+        "{item:?}"
+    );
 }

@@ -69,7 +69,11 @@ fn summarize_limit(all_rows: &[Row], limit: &Limit) -> LimitCheck {
     for row in all_rows {
         if let Some((_, verdict)) = row.slo.checks.iter().find(|(own, _)| own == limit) {
             rows.push(row);
-            verdicts.push(*verdict);
+            verdicts.push(if row.slo.refuted_by_log.contains(limit) {
+                SloVerdict::Missed
+            } else {
+                *verdict
+            });
         }
     }
 

@@ -4,13 +4,15 @@
 use sim_core::metrics::MetricId;
 
 use super::Point;
+use super::slo::Limit;
 use crate::study::Expectation;
 
 impl Point {
-    /// Returns whether the responses with status 500 in the log break a stated limit of the SLO.
-    pub(super) fn misses_slo_by_logged_errors(&self) -> bool {
-        let mut bounds = self.study.slo.bounds().iter();
-        bounds.any(|bound| self.find_refuting_error_rate(bound).is_some())
+    /// Lists the stated limits of the SLO that the responses with status 500 in the log break.
+    pub(super) fn list_limits_refuted_by_log(&self) -> Vec<Limit> {
+        let bounds = self.study.slo.bounds().iter();
+        let refuted = bounds.filter(|bound| self.find_refuting_error_rate(bound).is_some());
+        refuted.cloned().map(Limit::Bound).collect()
     }
 
     /// Returns the share of status 500 in the log, if these errors break `bound` alone, or together with simulated errors

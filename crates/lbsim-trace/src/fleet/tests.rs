@@ -360,13 +360,13 @@ fn a_server_gets_a_speed_only_if_it_differs_in_both_halves_and_the_median_period
     let cases: [(Change, Option<f64>); 6] = [
         (
             |number, line| {
-                line.service *= 1 + 9 * line.server * u64::from((1_730..2_270).contains(&number))
+                line.service *= 1 + 9 * line.server * u64::from((1_730..2_270).contains(&number));
             },
             None,
         ),
         (
             |number, line| {
-                line.service *= 1 + 2 * line.server * u64::from((1_200..2_800).contains(&number))
+                line.service *= 1 + 2 * line.server * u64::from((1_200..2_800).contains(&number));
             },
             None,
         ),
