@@ -42,8 +42,19 @@ impl<'r> DroppedDimensions<'r> {
         other_cells: impl Fn(&Row) -> T,
         has_other_cells: impl Fn(&Row) -> bool,
     ) -> Self {
+        let dimensions = Self::find_dimensions(report, metric, other_cells);
+        Self::new(report, metric, dimensions, has_other_cells)
+    }
+
+    /// Leaves out these `dimensions`, and the blank points that `has_other_cells` does not keep.
+    pub fn new(
+        report: &'r Report,
+        metric: &Metric,
+        dimensions: Vec<&'r Dimension>,
+        has_other_cells: impl Fn(&Row) -> bool,
+    ) -> Self {
         let mut dropped = Self {
-            dimensions: Self::find_dimensions(report, metric, other_cells),
+            dimensions,
             ..Self::default()
         };
         dropped.settled_points = dropped.find_settled_points(report);

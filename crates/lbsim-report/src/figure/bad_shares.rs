@@ -14,6 +14,10 @@ use super::lines::Sample;
 /// of 1%, although the whole outage counts as downtime.
 const MIN_OUTAGE_REQUESTS: f64 = 100.0;
 
+/// An outage gets no value of its own if the other values last more than this many times as long. The few requests that a
+/// crash meets in flight would otherwise be a hairline near 100%, which flattens the outages that matter.
+const MAX_LENGTH_RATIO: Nanos = 4;
+
 /// The requests that arrived in a time span which lies either inside or outside an outage.
 #[derive(Clone, Debug)]
 pub(super) struct BadShare {
@@ -23,7 +27,7 @@ pub(super) struct BadShare {
     /// Whether the steps have any requests, even if all of them belong to an adjacent outage.
     has_traffic: bool,
     requests: f64,
-    bad: f64,
+    pub bad: f64,
 }
 
 impl BadShare {
@@ -144,8 +148,17 @@ fn split_at_outages(steps: &[StepRequests], outages_ns: &[Range<Nanos>]) -> Vec<
     shares
 }
 
-/// Joins adjacent `shares` until each lasts `min_length_ns`, but never across a change or an end of an outage.
+/// Joins adjacent `shares` until each lasts `min_length_ns`, but never across a change or an end of a visible outage.
 pub(super) fn coarsen(shares: &[BadShare], min_length_ns: Nanos) -> Vec<BadShare> {
+    let mut shares = shares.to_vec();
+    for section in shares.chunk_by_mut(|a, b| a.is_outage == b.is_outage) {
+        let length_ns: Nanos = section.iter().map(BadShare::length_ns).sum();
+        let is_visible = MAX_LENGTH_RATIO * length_ns >= min_length_ns;
+        for share in section {
+            share.is_outage &= is_visible;
+        }
+    }
+
     let mut coarse = Vec::new();
     for section in shares.chunk_by(|a, b| a.is_outage == b.is_outage && !b.follows_change) {
         let mut joined: Vec<BadShare> = Vec::new();
@@ -206,6 +219,16 @@ mod tests {
         ] {
             let shares = split_at_outages(&steps(step_ms, bad), &outages_ns);
             assert_eq!(describe(&coarsen(&shares, 500 * MILLISECOND)), expected);
+        }
+    }
+
+    #[test]
+    fn an_outage_below_a_quarter_of_a_value_is_averaged_with_the_time_after_it() {
+        let outages_ns: Vec<_> = once(100 * MILLISECOND..102 * MILLISECOND).collect();
+        let shares = split_at_outages(&steps(100, "0 |8"), &outages_ns);
+        for (min_length_ms, expected) in [(8, "100:0 102:81 200:0"), (9, "100:0 200:8")] {
+            let coarse = coarsen(&shares, min_length_ms * MILLISECOND);
+            assert_eq!(describe(&coarse), expected);
         }
     }
 

@@ -73,6 +73,18 @@ impl BadRequests {
         });
         shares.iter().map(BadShare::length_ns).sum()
     }
+
+    /// Returns whether a plot of such requests shows something about `series` that the plot of its errors does not. A
+    /// request that never gets a response is both failed and slow.
+    fn adds_to_errors(self, series: Series<'_>) -> bool {
+        let count_bad = |kind: Self| -> f64 {
+            let shares = kind.list_shares(series);
+            let in_outages = shares.iter().filter(|share| share.is_outage);
+            in_outages.map(|share| share.bad).sum()
+        };
+        self.measure_downtime_ns(series) > 0
+            && (count_bad(self) - count_bad(Self::Failed)).abs() >= 1.0
+    }
 }
 
 /// Returns the close-ups, starting with the one that explains the most downtime. There are none if the incident
@@ -103,14 +115,16 @@ pub(super) fn chart_close_ups(timelines: &Timelines<'_>) -> Vec<Figure> {
         all.map(|series| kind.measure_downtime_ns(series)).sum()
     };
     let mut kinds = unique(kinds.into_iter());
-    kinds.retain(|kind| *kind == BadRequests::Failed || measure_downtime_ns(kind) > 0);
     kinds.sort_by_cached_key(|kind| Reverse(measure_downtime_ns(kind)));
 
     let close_up = CloseUp {
         timelines,
         window_s,
     };
-    kinds.into_iter().map(|kind| close_up.chart(kind)).collect()
+    kinds
+        .into_iter()
+        .filter_map(|kind| close_up.chart(kind))
+        .collect()
 }
 
 /// Lists the times in which the error rate is close to the highest of all `errors`.
@@ -150,13 +164,26 @@ struct CloseUp<'t> {
 }
 
 impl CloseUp<'_> {
-    fn chart(&self, kind: BadRequests) -> Figure {
-        let Timelines { overlay, plots } = self.timelines;
+    /// Returns `None` if no plot of slow requests would add anything.
+    fn chart(&self, kind: BadRequests) -> Option<Figure> {
+        let overlay = &self.timelines.overlay;
+        let mut plots = self.timelines.plots.clone();
+        if kind != BadRequests::Failed {
+            plots.retain(|points| {
+                points
+                    .iter()
+                    .any(|point| kind.adds_to_errors(self.series(*point)))
+            });
+        }
+        if plots.is_empty() {
+            return None;
+        }
+
         let [from_s, to_s] = self.window_s;
         let min_length_ns = ((to_s - from_s) / MAX_VALUES * SECOND as f64) as Nanos;
 
         let mut has_bad_requests = false;
-        let facets = overlay.facets(plots, |points| {
+        let facets = overlay.facets(&plots, |points| {
             let mut lines = Vec::new();
             let longest = self.timelines.find_longest(points);
             let mut spans = list_faults(&longest.0.scenario, self.window_s);
@@ -184,10 +211,10 @@ impl CloseUp<'_> {
             y: Scale::linear(axis_title, 0.0, extent(&facets)[1]),
             facets,
         };
-        Figure {
+        Some(Figure {
             is_trivial: !has_bad_requests,
             ..Figure::new(Chart::Lines(chart), self.list_notes(kind))
-        }
+        })
     }
 
     fn series(&self, point: usize) -> Series<'_> {

@@ -219,11 +219,15 @@ impl<'a> CellFormatter<'a> {
             bar.point = None;
         }
         let capacity = report.capacity.as_ref().filter(|_| style.merged.is_empty());
+        let is_capacity_limit = capacity.is_some_and(|capacity| capacity.is_limit(point));
+        if is_capacity_limit {
+            self.legend.add("outline: the result of the row");
+        }
         Estimate {
             parts: text.parts,
             marks: text.marks,
             verdict: report.find_decided_verdict(point, metric),
-            is_capacity_limit: capacity.is_some_and(|capacity| capacity.is_limit(point)),
+            is_capacity_limit,
             ..estimate
         }
     }

@@ -8,12 +8,12 @@ use super::cells::{CellFormatter, CellStyle, find_short_run_metric};
 use super::footnotes;
 use super::label_columns::label_matrix_rows;
 use super::legend::explain_bound;
-use super::row_summary::{has_summary, list_summarized_texts, summarize_rows};
+use super::row_summary::{has_search_summary, has_summary, list_summarized_texts, summarize_rows};
 use crate::analysis::comparison::Dimension;
 use crate::analysis::report::{Cell, Report};
 use crate::describe::dropped_dimensions::DroppedDimensions;
 use crate::describe::page_column::explain_metric;
-use crate::describe::{Captioned, Medium, common, labels};
+use crate::describe::{Captioned, Medium, common, labels, overview};
 use crate::format::metrics::{self, TrafficUnit};
 use crate::format::table::{Column, Table};
 use crate::format::text::{Text, text};
@@ -167,8 +167,11 @@ impl<'a> Builder<'a> {
         if !is_summarized {
             DroppedDimensions::find(report, metric)
         } else if report.capacity.is_some() {
-            // A search has a result for each row of the grid.
-            DroppedDimensions::default()
+            // A search has a result for each row of the grid, which is either in a column or below the tables.
+            let has_column = !overview::result_holds_all_limits(report);
+            DroppedDimensions::new(report, metric, Vec::new(), |row| {
+                has_column || has_search_summary(row)
+            })
         } else {
             DroppedDimensions::find_beside(report, metric, list_summarized_texts, has_summary)
         }

@@ -80,6 +80,11 @@ pub(super) fn has_summary(row: &Row) -> bool {
     has_errors || row.slo.verdict.is_some() || !is_healthy(row)
 }
 
+/// Returns whether the first table of a search marks `row`, even without a column for the results.
+pub(super) fn has_search_summary(row: &Row) -> bool {
+    row.slo.verdict == Some(SloVerdict::Unclear) || !is_healthy(row)
+}
+
 /// Builds the column with the highest error rate of each table row, or `None` if no point has errors.
 fn max_error_rate_column(report: &Report, points_by_row: &[Vec<usize>]) -> Option<Column> {
     let metric = MetricId::ErrorRate.metric();
