@@ -181,3 +181,19 @@ fn the_queues_of_the_remaining_servers_do_not_count_as_stuck() {
         assert!(find_highest("error_rate", [10, 30]) <= 0.0, "{fault}");
     }
 }
+
+/// Round robin sends a quarter of the requests to the hung server. They all fail at once when the hang ends.
+#[test]
+#[ignore = "needs chromium"]
+fn a_stuck_request_that_fails_counts_once_and_the_label_names_no_other_server() {
+    let (_server, mut page) = open_paused(
+        "--servers 4 --rate 50% --balancers 1 --policy round_robin,random --heartbeat off --duration 8s --fault 'hang(at=2s,for=3s)'",
+    );
+    let highest = page.run("Math.max(...animation.sides[0].error_rate)");
+    let highest = highest.as_f64().expect("a number");
+    assert!((0.23..0.3).contains(&highest), "{highest}");
+
+    page.run("animation.sides[1].fault_ids[0] = [[3, 3]]; player.showEvents()");
+    let label = page.run("player.parts.events.textContent");
+    assert_eq!(label, "The busiest server: hanging");
+}

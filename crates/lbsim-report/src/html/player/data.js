@@ -130,18 +130,18 @@ class AnimationData {
 
     // A request counts from the moment that it is stuck, because its timeout may be minutes away.
     // After the fault, `stuck` is only an estimate, whose noise would look like errors.
-    const previous = Math.max(0, i - 1);
-    const growth = isSwallowing ? side.stuck[i] - side.stuck[previous] : 0;
-    side.got_stuck[i] = side.got_stuck[previous] + growth;
+    const before = side.counted_stuck[Math.max(0, i - 1)];
+    side.counted_stuck[i] = isSwallowing ? side.stuck[i] : Math.min(side.stuck[i], before);
   }
 
   addErrorRate(side, i) {
     const inLastSecond = column => column[i] - (column[this.secondBefore(i)] ?? 0);
-    const gotStuck = Math.max(0, inLastSecond(side.got_stuck));
-    const total = inLastSecond(side.ended) + gotStuck || 1;
+    // A stuck request that fails leaves the stuck ones, and so does not count a second time.
+    const growth = inLastSecond(side.counted_stuck);
+    const total = Math.max(1, inLastSecond(side.ended) + growth);
 
-    side.error_rate[i] = (inLastSecond(side.failed) + gotStuck) / total;
-    side.stuck_rate[i] = gotStuck / total;
+    side.error_rate[i] = Math.max(0, inLastSecond(side.failed) + growth) / total;
+    side.stuck_rate[i] = Math.max(0, growth) / total;
     this.maxErrorRate = Math.max(this.maxErrorRate, side.error_rate[i]);
   }
 
@@ -243,8 +243,8 @@ function createSide(header, description, hue) {
     in_transit: perFrame(),
     /** The open requests that wait in vain because of a hang or a partition. */
     stuck: perFrame(),
-    /** The net growth of `stuck` during faults, up to the frame. */
-    got_stuck: perFrame(),
+    /** The `stuck` requests that have counted as errors. After a fault, they only become fewer. */
+    counted_stuck: perFrame(),
     /** The fraction of the requests that failed or got stuck in the last second. */
     error_rate: perFrame(),
     /** The part of `error_rate` that got stuck. */

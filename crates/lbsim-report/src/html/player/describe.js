@@ -105,9 +105,7 @@ function describeMoment(animation, i) {
   const event = withCurrentTargets(newest, sides[0], i);
   const hasNoTargets = event.among && !event.ids.length;
   const isOne = hasNoTargets || event.kind === 'registry_crash' || countIds(event.ids) === 1;
-  let subject = hasNoTargets ? 'no server' : describeTargets(event);
-  if (!event.among && sides.some(side => String(idsOn(side, event)) !== String(event.ids)))
-    subject = isOne ? 'the busiest server' : `the ${countIds(event.ids)} busiest servers`;
+  const subject = hasNoTargets ? 'no server' : describeSharedTargets(event, sides);
   const state = isActive(event, time_s) ? describeEffect(event) : 'back to normal';
   const fault = `${capitalize(subject)} ${isOne ? 'is' : 'are'} ${state}.`;
 

@@ -107,6 +107,15 @@ function describeTargets({ kind, of, ids, among }) {
   return `${noun}s ${all.slice(0, -1).join(', ')} and ${all.at(-1)}${suffix}`;
 }
 
+/** Like `describeTargets`, in words that hold for all `sides`, each of which has its own busiest servers. */
+function describeSharedTargets(event, sides) {
+  const isAimed = side => String(idsOn(side, event)) !== String(event.ids);
+  if (event.among || !sides.some(isAimed)) return describeTargets(event);
+
+  const count = countIds(event.ids);
+  return count === 1 ? 'the busiest server' : `the ${count} busiest servers`;
+}
+
 /** Describes a fault of the network that still lets requests through. */
 function describePath({ messages, share, delay_s }) {
   const affected = share < 1 ? `${+(100 * share).toPrecision(6)}% of ${messages}` : messages;

@@ -308,7 +308,8 @@ class Player {
     for (const event of this.animation.events.slice(0, MAX_LABELS)) {
       const label = document.createElement(onFault ? 'button' : 'span');
       const order = event.kind === 'restart' ? ' in turn' : '';
-      label.textContent = `${capitalize(describeTargets(event))}: ${describeEffect(event)}${order}`;
+      const targets = describeSharedTargets(event, this.animation.sides);
+      label.textContent = `${capitalize(targets)}: ${describeEffect(event)}${order}`;
       label.title = event.text;
       label.onclick = () => onFault?.(event);
       this.parts.events.append(label);
