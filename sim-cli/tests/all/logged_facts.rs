@@ -366,7 +366,10 @@ fn the_errors_of_the_log_miss_only_a_stated_limit() {
     assert_contains(&screen, &["by default: simulated error rate <= 1%"]);
     gate(&sandbox, "--slo errors=4% --out report");
     let report = sandbox.read("report/report.html");
-    let item = report.split("<li>").find(|item| item.contains("≤ 4%"));
+    let item = report
+        .split("<li>")
+        .skip(1)
+        .find(|item| item.contains("≤ 4%"));
     assert!(
         item.is_some_and(|item| item.starts_with("<i class=\"sign missed\"")),
         "{item:?}"

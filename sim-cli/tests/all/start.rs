@@ -102,9 +102,10 @@ fn each_choice_of_the_tour_can_be_shown() {
             check_choice(step, choice, text);
         }
 
+        let concludes = |table: &toml::Value| table.get("conclusion").is_some();
         assert_eq!(
             step.get("next").is_some(),
-            step.get("conclusion").is_some(),
+            concludes(step) || choices.iter().all(concludes),
             "{name}"
         );
         if let Some(reveal) = step.get("reveal") {
