@@ -6,7 +6,7 @@ use sim_core::settings::{self, Entry, SourceLayer, parse_file};
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, Value};
 
 use super::leaves::{canonical_text, list_leaves};
-use super::{DESIGN, Document, Expectation, POLICY};
+use super::{DESIGN, Document, Expectation, POLICY, array_layout};
 
 /// Returns the text of `document` with its overrides written into it. Only the values that have changed are rewritten.
 ///
@@ -328,7 +328,7 @@ fn section(value: Value) -> Item {
 /// array, or if it consists of sections and `element` is not a table.
 fn push(list: &mut Item, element: Value) -> Option<()> {
     if let Item::Value(Value::Array(list)) = list {
-        list.push(element);
+        array_layout::push(list, element);
         return Some(());
     }
     let Value::InlineTable(table) = element else {
@@ -354,7 +354,7 @@ fn remove_at(root: &mut Item, path: &[impl AsRef<str>]) -> Option<()> {
     let exists = parent.get(index).is_some();
     match parent {
         Item::ArrayOfTables(list) if exists => _ = list.remove(index),
-        Item::Value(Value::Array(list)) if exists => _ = list.remove(index),
+        Item::Value(Value::Array(list)) if exists => array_layout::remove(list, index),
         _ => return None,
     }
     Some(())

@@ -1,13 +1,15 @@
 //! Changes the `design` of a scenario without losing the keys of another design.
 //!
 //! A file is invalid if a key contradicts its design. Such a key therefore waits in a comment below `design`, and
-//! returns when the user selects a design that allows it.
+//! returns when the user selects a design that allows it. The comments around that key move there too.
 
 use lbsim_runner::study::rewrite::rewrite;
 use lbsim_runner::study::{DESIGN, Document};
 use sim_core::config::Design;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{SourceLayer, Value, join, parse_file};
+use toml_parser::Source;
+use toml_parser::lexer::TokenKind;
 
 /// The start of a comment that holds a key, as in `# for another design: gossip.interval = "1s"`.
 const COMMENT_START: &str = "# for another design: ";
@@ -37,7 +39,7 @@ pub(super) fn select_design(text: &str, name: &str) -> Result<String, String> {
     removed
         .retain(|(key, _)| !kept.has(key) && conflicts.iter().any(|table| key.starts_with(table)));
 
-    let mut comments = String::new();
+    let mut comments = list_lost_comments(&active, &selected);
     for (key, value) in waiting.into_iter().chain(removed) {
         let line = format!("{key} = {value}");
         let is_allowed = design.conflicts(&parse_keys(&line)?).is_empty();
@@ -55,6 +57,28 @@ pub(super) fn select_design(text: &str, name: &str) -> Result<String, String> {
     let next_line = line_end.map_or(selected.len(), |offset| design_end + offset + 1);
     selected.insert_str(next_line, &comments);
     Ok(selected)
+}
+
+/// Returns the comments of the scenario `before` that the scenario `after` lacks, each on a line of its own.
+fn list_lost_comments(before: &str, after: &str) -> String {
+    let mut kept = list_comments(after);
+    let mut lost = String::new();
+    for comment in list_comments(before) {
+        if let Some(index) = kept.iter().position(|other| *other == comment) {
+            kept.remove(index);
+        } else {
+            lost.extend([comment, "\n"]);
+        }
+    }
+    lost
+}
+
+fn list_comments(text: &str) -> Vec<&str> {
+    let tokens = Source::new(text).lex();
+    let comments = tokens.filter(|token| token.kind() == TokenKind::Comment);
+    comments
+        .map(|token| &text[token.span().start()..token.span().end()])
+        .collect()
 }
 
 fn parse_keys(text: &str) -> Result<Value, String> {
@@ -108,6 +132,19 @@ mod tests {
         }
         assert_eq!(parse(&text), parse(MONITORS));
         assert!(!text.contains('#'), "{text}");
+    }
+
+    #[test]
+    fn no_comment_is_lost_with_the_keys_of_a_design() {
+        let mut text =
+            "name = 'a#b'\n# Measured\n[gossip] # table\n# Measured\ninterval = '1s' # ours\n"
+                .to_owned();
+        for name in ["broadcast", "gossip", "broadcast", "gossip"] {
+            text = select_design(&text, name).expect(name);
+        }
+        let mut comments = list_comments(&text);
+        comments.sort_unstable();
+        assert_eq!(comments, ["# Measured", "# Measured", "# ours", "# table"]);
     }
 
     #[test]

@@ -11,6 +11,8 @@ let animation;
  */
 let current = { toml: null, sides: [] };
 let undoStack = [];
+/** What Undo has removed since the last change: the `text` of the editor, and its `lastValid` version. */
+let redoStack = [];
 
 /** The longest time for which a change waits until the animation of the previous one is shown. */
 const MAX_WAIT_MS = 500;
@@ -28,6 +30,7 @@ let lastChangeKey;
 /** Replaces the scenario, and animates it with a `change` as `requestChange` describes it. */
 function openScenario(toml, sides, change = {}) {
   undoStack = [];
+  redoStack = [];
   replaceText({ toml: null, sides }, toml);
   requestChange('open', () => change);
 }
@@ -36,9 +39,21 @@ function openScenario(toml, sides, change = {}) {
 function undo() {
   const previous = hasUnappliedText() ? current : undoStack.pop();
   if (!previous) return;
+  redoStack.push({ text: editorText(), lastValid: current });
   replaceText(previous, previous.toml);
   submitEditorText();
 }
+
+/** Brings back what the last Undo has removed, even a text with errors. */
+function redo() {
+  const next = redoStack.pop();
+  if (!next) return;
+  if (!isSameVersion(next.lastValid, current)) undoStack.push(current);
+  replaceText(next.lastValid, next.text);
+  submitEditorText();
+}
+
+const isSameVersion = (a, b) => JSON.stringify(a) === JSON.stringify(b);
 
 const hasUnappliedText = () => current.toml !== null && current.toml !== editorText();
 
@@ -135,10 +150,11 @@ async function loadAnimation(key, { sides = current.sides, edits = [], onResults
 
 /** Makes `version` the last valid one, and lets the user undo the change with this `key`. */
 function recordVersion(key, version) {
-  const isChanged = current.toml !== null && JSON.stringify(version) !== JSON.stringify(current);
+  const isChanged = current.toml !== null && !isSameVersion(version, current);
   if (isChanged) {
     if (key !== lastChangeKey) undoStack.push(current);
     lastChangeKey = key;
+    redoStack = [];
   }
   current = version;
 }

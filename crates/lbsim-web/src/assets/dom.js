@@ -39,7 +39,7 @@ function notify(text) {
   // Reopening the popover raises it above any open dialog.
   notice.togglePopover(false);
   notice.togglePopover(Boolean(text));
-  if (!player.animation && text) $('.sentence').textContent = text;
+  if (!player.animation && text) $('.sentence').replaceChildren(...withCodeSpans(text));
 }
 
 /** Copies a text, and then shows `message`. */

@@ -20,6 +20,7 @@ function followText() {
   rememberFleet();
   showLines();
   $('#undo').disabled = !undoStack.length && !hasUnappliedText();
+  $('#redo').hidden = !redoStack.length;
 }
 
 const submitEditorText = () => requestChange('text', () => ({}));
@@ -113,6 +114,7 @@ function showPanel(name) {
 
 function initEditor() {
   $('#toml').oninput = () => {
+    redoStack = [];
     followText();
     // The positions of the fixes are those in the text before this input.
     for (const fix of document.querySelectorAll('#errors .fix')) fix.disabled = true;

@@ -16,12 +16,14 @@ function initToolbar() {
   document.body.classList.toggle('site', isSite);
 
   $('#undo').onclick = undo;
+  $('#redo').onclick = redo;
   document.addEventListener('keydown', event => {
-    if (event.key !== 'z' || !(event.ctrlKey || event.metaKey) || isStory()) return;
+    if (!(event.ctrlKey || event.metaKey) || event.key.toLowerCase() !== 'z' || isStory()) return;
     // Text fields have their own undo.
     if (event.target.closest('input:not([type=range]), textarea')) return;
     event.preventDefault();
-    undo();
+    if (event.shiftKey) redo();
+    else undo();
   });
 
   $('#save').onclick = () => saveScenario(editorText());
@@ -75,9 +77,12 @@ function showRoute() {
   openScenario(toml, sides);
 }
 
-/** Shows a fleet with all controls. `file` is the name of the file that the user has opened. */
-function openFleet({ toml, sides = [], file }) {
-  const state = { token, toml, sides, file };
+/**
+ * Shows a fleet with all controls. `file` is the name of the file that the user has opened. With the
+ * `id` of an earlier entry, the fleet has the text that the user has left there.
+ */
+function openFleet({ toml, sides = [], file, id }) {
+  const state = { token, toml, sides, file, id };
   if (file) history.replaceState(state, '');
   else history.pushState(state, '', '#fleet');
   showRoute();

@@ -65,7 +65,9 @@ function showStep(stepIndex) {
   const next = isLast
     ? createElement('button', { className: 'main', onclick: chooseExample }, 'Open an example')
     : createElement('a', { className: 'main', href: `#tour-${stepIndex + 2}` }, 'Next step');
-  const openStepFleet = () => openFleet({ toml: editorText(), sides: current.sides });
+  // The new entry replaces any that Back has left, so it takes over the edits of the same scenario.
+  const openStepFleet = () =>
+    openFleet({ toml: editorText(), sides: current.sides, id: `lbsim-${JSON.stringify(current)}` });
   // A reader who only presses Next must not skip the point of the step.
   const revealButton = createElement(
     'button',

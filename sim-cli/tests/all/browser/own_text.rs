@@ -40,6 +40,25 @@ fn a_reload_back_a_link_save_and_copy_give_the_text_of_the_editor() {
     page.wait("!isStory()");
     assert_eq!(page.run("editorText()"), valid);
 
+    page.wait("current.toml !== null && !isRequesting");
+    paste(&mut page, &misspelled);
+    assert_eq!(page.run("undo(); editorText()"), valid);
+    assert_eq!(page.run("redo(); editorText()"), misspelled);
+
+    // Editing a step of the tour again replaces the entry of the first edit.
+    let edit_step = |page: &mut Browser| {
+        page.wait("showsStep(0) && isStory()");
+        page.run("$('#next').lastChild.click()");
+        page.run("editorText()")
+    };
+    page.run("location.hash = 'tour-1'");
+    edit_step(&mut page);
+    paste(&mut page, &misspelled);
+    page.run("history.back()");
+    assert_eq!(edit_step(&mut page), misspelled);
+    page.run("history.go(-2)");
+    page.wait("fileName() === 'twelve.toml' && !isRequesting");
+
     drop(server);
     paste(&mut page, &misspelled);
     page.wait("$('#notice').textContent.includes('has stopped')");
