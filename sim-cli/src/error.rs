@@ -6,8 +6,9 @@ use std::io;
 
 use lbsim_report::exit_codes::{EXIT_BAD_INPUT, EXIT_INTERNAL, EXIT_TEMPORARY};
 use lbsim_report::format::errors::{Source, render_all};
-use lbsim_report::format::{style, wrap, wrap_after};
+use lbsim_report::format::{wrap, wrap_after};
 use lbsim_report::json;
+use lbsim_report::styled::style;
 use lbsim_runner::execute::ExecuteError;
 use lbsim_runner::store::ExecuteOrSaveError;
 use lbsim_runner::util::error::StoreError;

@@ -82,7 +82,7 @@ const ERROR_FILE_VARIABLE: &str = "LBSIM_ERROR_FILE";
 /// `LBSIM_ERROR_FILE` is set.
 fn record_error(error: &CliError) {
     if let Some(file) = std::env::var_os(ERROR_FILE_VARIABLE) {
-        let text = lbsim_report::format::style::plain(&error.text);
+        let text = lbsim_report::styled::style::plain(&error.text);
         let recorded = serde_json::json!({ "text": text, "json": error.json });
         // If the write fails, the Python package reads the error from standard error instead.
         let _ = std::fs::write(file, recorded.to_string());

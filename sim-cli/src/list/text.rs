@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 
 use lbsim_report::format::facts::Facts;
 use lbsim_report::format::table::Table;
-use lbsim_report::format::{break_line, max_width, style, wrap, wrap_after};
+use lbsim_report::format::{break_line, max_width, wrap, wrap_after};
+use lbsim_report::styled::style;
 use serde::Deserialize;
 use sim_core::config::PolicyConfig;
 use sim_core::engine::prelude::CustomExtension;

@@ -80,7 +80,7 @@ impl<'a> Selftest<'a> {
 
 #[cfg(test)]
 mod tests {
-    use lbsim_report::format::style;
+    use lbsim_report::styled::style;
 
     use super::*;
     use crate::selftest::screen::screen;

@@ -2,9 +2,9 @@
 
 use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::{count, percentage};
-use lbsim_report::format::style;
 use lbsim_report::format::table::Table;
-use lbsim_report::format::text::Text;
+use lbsim_report::styled::style;
+use lbsim_report::styled::text::Text;
 
 use super::record::Selftest;
 use crate::theory::coverage::Coverage;

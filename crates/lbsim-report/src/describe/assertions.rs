@@ -4,8 +4,9 @@ use lbsim_runner::results::censor::NoResponse;
 use sim_core::metrics::MetricId;
 
 use crate::analysis::assertions::Assertion;
-use crate::format::text::Text;
-use crate::format::{number, style};
+use crate::format::number;
+use crate::styled::style;
+use crate::styled::text::Text;
 
 /// Formats an assertion as one line: `PASS  random: success_rate >= 0.99 (actual: 0.9990)`. The
 /// values are in the unit of the scenario file, so a ratio is not shown as a percentage.

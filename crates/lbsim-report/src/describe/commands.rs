@@ -9,7 +9,7 @@ use sim_core::util::format::shell_quote;
 
 use crate::analysis::experiments::{Experiment, Group, Intervention};
 use crate::format::number;
-use crate::format::text::{Text, text};
+use crate::styled::text::{Text, text};
 
 /// Returns a short label that says what a `--why` experiment changes. The label includes the
 /// affected scenario key.

@@ -8,8 +8,8 @@ use sim_core::metrics::Metric;
 use super::{common, labels};
 use crate::analysis::comparison::{Dimension, Grid, find_blank_points};
 use crate::analysis::report::{Report, Row};
-use crate::format::text::Text;
 use crate::format::{join_with_and, metrics};
+use crate::styled::text::Text;
 
 /// The dimensions that the table or the chart of one metric leaves out. The first value of each
 /// dimension stands for all its values.

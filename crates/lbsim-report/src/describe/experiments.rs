@@ -14,8 +14,9 @@ use crate::analysis::report::Report;
 use crate::format::facts::Facts;
 use crate::format::number::{self, EstimateParts, percentage};
 use crate::format::table::{Bar, Estimate, Table};
-use crate::format::text::{Text, text};
-use crate::format::{command_lines, metrics, style};
+use crate::format::{command_lines, metrics};
+use crate::styled::style;
+use crate::styled::text::{Text, text};
 
 /// The width in characters of a group name such as `Settings` in the first column, including the
 /// gap after the name.

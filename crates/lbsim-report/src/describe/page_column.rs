@@ -5,9 +5,9 @@ use sim_core::metrics::{Metric, MetricId};
 
 use crate::analysis::report::Cell;
 use crate::format::metrics::{self, WITH_WARMUP};
-use crate::format::style;
 use crate::format::table::{Bar, Estimate};
-use crate::format::text::Text;
+use crate::styled::style;
+use crate::styled::text::Text;
 
 /// Returns the header of a column in the HTML report, whose cells show the unit of a time.
 pub(super) fn name_column(metric: &Metric) -> Text {

@@ -1,7 +1,7 @@
 //! The sections of the heading, which `lbsim check` prints too.
 
 use crate::format::facts::Facts;
-use crate::format::text::Text;
+use crate::styled::text::Text;
 
 /// How much a heading says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

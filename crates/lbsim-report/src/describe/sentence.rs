@@ -6,7 +6,7 @@ use sim_core::util::time::Nanos;
 use super::group_indices;
 use super::section::{Length, Line, Section, Topic};
 use crate::format::number::{duration, percentage, pluralize};
-use crate::format::text::Text;
+use crate::styled::text::Text;
 
 /// A list names at most this many values. A longer list of numbers is shortened to its range.
 const MAX_LISTED_VALUES: usize = 4;

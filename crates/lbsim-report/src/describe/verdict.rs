@@ -5,8 +5,8 @@ use sim_core::util::format::unique;
 
 use super::slo::name_limit;
 use crate::analysis::report::Row;
-use crate::format::style;
-use crate::format::text::Text;
+use crate::styled::style;
+use crate::styled::text::Text;
 
 /// Formats the SLO verdict in color. A missed or unclear verdict also names the limits that cause
 /// it: `missed (p99)`.

@@ -173,7 +173,7 @@ mod tests {
 
             let file = ("x.toml".as_ref(), &*text);
             let errors = errors(&text);
-            let terminal = crate::format::style::plain(&render_all(file, file, &errors));
+            let terminal = crate::styled::style::plain(&render_all(file, file, &errors));
             let json = document(file, file, &errors).to_string();
 
             assert!(terminal.contains(&format!("2 | {line}")), "{terminal}");

@@ -4,17 +4,15 @@ pub mod concepts;
 pub(crate) mod error_hints;
 pub mod errors;
 pub mod facts;
-pub(crate) mod markup;
 pub mod metrics;
 pub mod number;
-pub mod style;
 pub mod table;
-pub mod text;
 mod wrap;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use self::text::Text;
+use crate::styled::style;
+use crate::styled::text::Text;
 pub use sim_core::util::format::join_truncated;
 pub use wrap::{break_line, fit_lines, hang, wrap, wrap_after};
 

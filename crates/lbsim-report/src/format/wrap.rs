@@ -1,6 +1,7 @@
 //! Wraps text to the width of a terminal.
 
-use super::{max_width, style};
+use super::max_width;
+use crate::styled::style;
 
 /// Wraps `text` at [`max_width`] columns and ends it with a newline.
 ///

@@ -8,7 +8,7 @@ use sim_core::settings::error::QuickFix;
 
 use crate::format::error_hints::clarify;
 use crate::format::errors::{Source, source_of, visible_span};
-use crate::format::style;
+use crate::styled::style;
 
 #[derive(Serialize)]
 struct ErrorsJson<'a> {

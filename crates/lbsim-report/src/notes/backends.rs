@@ -6,8 +6,8 @@ use lbsim_runner::sweep::{Inputs, Source};
 use super::Notes;
 use crate::analysis::report::NoteKind;
 use crate::format::number::percentage;
-use crate::format::style;
-use crate::format::text::{Text, text};
+use crate::styled::style;
+use crate::styled::text::{Text, text};
 
 /// Warns about each log with several backends, and gives the command that keeps the busiest backend.
 pub(super) fn check(notes: &mut Notes, inputs: &Inputs) {

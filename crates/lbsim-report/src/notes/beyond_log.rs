@@ -10,8 +10,8 @@ use sim_core::util::time::Nanos;
 use super::Notes;
 use crate::analysis::report::NoteKind;
 use crate::format::number::{count, pluralize};
-use crate::format::style;
-use crate::format::text::text;
+use crate::styled::style;
+use crate::styled::text::text;
 
 /// Names what the forecast of `point` assumes beyond its log, if it replays a log.
 pub(super) fn check(notes: &mut Notes, point: &Point) {

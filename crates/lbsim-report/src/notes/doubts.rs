@@ -4,7 +4,7 @@ use lbsim_runner::results::distrust::{Distrust, Overload};
 use sim_core::settings::units::format_duration;
 
 use crate::analysis::verdict::Doubt;
-use crate::format::text::{Text, text};
+use crate::styled::text::{Text, text};
 
 /// Returns the cause of `doubt` and the advice, as whole sentences.
 pub(crate) fn describe_doubt(doubt: Doubt) -> Text {

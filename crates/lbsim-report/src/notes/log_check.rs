@@ -11,8 +11,8 @@ use super::Notes;
 use super::logged_times::{SET_SERVER, SET_WORKERS};
 use crate::analysis::report::NoteKind;
 use crate::format::number::{format_rounded_duration, millis, pluralize};
-use crate::format::style;
-use crate::format::text::{Text, text};
+use crate::styled::style;
+use crate::styled::text::{Text, text};
 
 /// Warns about each log that none of its checks reproduces, and names each log that has no check.
 pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {

@@ -10,7 +10,8 @@ use crate::describe::commands::command;
 use crate::format::facts::Facts;
 use crate::format::number::{millis, percentage, pluralize};
 use crate::format::table::Table;
-use crate::format::{style, wrap};
+use crate::format::wrap;
+use crate::styled::style;
 
 /// Formats the output of `lbsim sweep fleets`: what was simulated, the ranking of the policies, and
 /// the fleets in which a policy does worst.

@@ -2,8 +2,8 @@
 
 use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::pluralize;
-use lbsim_report::format::style;
 use lbsim_report::json::versioned_line;
+use lbsim_report::styled::style;
 use lbsim_runner::execute::{FailedRun, Runs};
 use lbsim_runner::plan::{Plan, Shard};
 use lbsim_runner::util::memory;

@@ -16,7 +16,7 @@ use crate::describe::slo::NOT_RECOVERED;
 use crate::format::metrics::{self, TrafficUnit};
 use crate::format::number;
 use crate::format::table::{Column, Estimate};
-use crate::format::text::Text;
+use crate::styled::text::Text;
 
 /// What the cells of a column show besides the value of `metric`.
 #[derive(Clone, Copy)]

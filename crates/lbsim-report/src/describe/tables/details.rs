@@ -7,9 +7,10 @@ use sim_core::util::format::unique;
 use super::label_columns::label_points;
 use crate::analysis::report::{Report, ZONE_METRICS};
 use crate::describe::Captioned;
+use crate::format::metrics;
 use crate::format::table::{Column, Estimate, Table};
-use crate::format::text::{Text, text};
-use crate::format::{metrics, style};
+use crate::styled::style;
+use crate::styled::text::{Text, text};
 
 /// The table of all metrics shows per-zone rows for at most this many zones.
 const MAX_ZONES: usize = 6;

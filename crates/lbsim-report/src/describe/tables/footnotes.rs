@@ -8,7 +8,7 @@ use crate::analysis::report::{Report, Row};
 use crate::describe::common;
 use crate::describe::slo::{describe_baseline, describe_shown_downtime, describe_slo};
 use crate::describe::{Medium, labels};
-use crate::format::text::Text;
+use crate::styled::text::Text;
 
 /// Returns the lines below the tables, which show the `legend`, list the limits of the SLO, and
 /// explain labels such as `#2`. The legend is wrapped at `width` characters.

@@ -7,9 +7,9 @@ use crate::analysis::comparison::Dimension;
 use crate::analysis::report::Report;
 use crate::describe::dropped_dimensions::DroppedDimensions;
 use crate::describe::labels;
-use crate::format::style;
 use crate::format::table::Column;
-use crate::format::text::Text;
+use crate::styled::style;
+use crate::styled::text::Text;
 
 /// Builds the columns that label `points`: one per swept parameter, and one per key that varies
 /// together with such a parameter.

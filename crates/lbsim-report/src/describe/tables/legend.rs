@@ -2,8 +2,8 @@
 //! that shows the lower bound.
 
 use crate::describe::Medium;
-use crate::format::style;
-use crate::format::text::Text;
+use crate::styled::style;
+use crate::styled::text::Text;
 
 /// The label of the table row or chart line that shows the latency of an ideal load balancer.
 pub const LOWER_BOUND: &str = "lower bound";

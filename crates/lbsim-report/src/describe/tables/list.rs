@@ -17,9 +17,10 @@ use crate::describe::page_column::name_column;
 use crate::describe::verdict::format_verdict;
 use crate::describe::{Captioned, Medium, labels};
 use crate::format::metrics::{self, WITH_WARMUP};
+use crate::format::number;
 use crate::format::table::{Column, Table};
-use crate::format::text::{Text, text};
-use crate::format::{number, style};
+use crate::styled::style;
+use crate::styled::text::{Text, text};
 
 /// Builds the list. If it would be wider than `width` characters, it drops its less important columns.
 pub(super) fn build(report: &Report, medium: Medium, width: usize) -> Captioned {

@@ -15,9 +15,10 @@ use crate::describe::dropped_dimensions::DroppedDimensions;
 use crate::describe::page_column::explain_metric;
 use crate::describe::{Captioned, Medium, common, labels, overview};
 use crate::format::metrics::{self, TrafficUnit};
+use crate::format::number;
 use crate::format::table::{Column, Table};
-use crate::format::text::{Text, text};
-use crate::format::{number, style};
+use crate::styled::style;
+use crate::styled::text::{Text, text};
 
 /// One table per metric.
 pub(super) struct Matrices {

@@ -11,7 +11,7 @@ use crate::describe::verdict::format_verdict;
 use crate::describe::{Medium, labels, overview};
 use crate::format::metrics;
 use crate::format::table::Column;
-use crate::format::text::Text;
+use crate::styled::text::Text;
 
 /// Builds the columns at the right of a per-metric table, which summarize each row.
 ///

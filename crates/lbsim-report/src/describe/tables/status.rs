@@ -4,9 +4,9 @@ use sim_core::metrics::stability::Verdict;
 
 use crate::analysis::report::Row;
 use crate::format::number::pluralize;
-use crate::format::style;
 use crate::format::table::Column;
-use crate::format::text::Text;
+use crate::styled::style;
+use crate::styled::text::Text;
 
 /// Returns the column with these `cells`, or `None` if all of them are empty.
 pub(super) fn status_column(cells: impl Iterator<Item = Text>) -> Option<Column> {

@@ -13,8 +13,8 @@ use crate::analysis::report::Row;
 use crate::analysis::test_points::{self, point, with_latencies};
 use crate::analyze;
 use crate::format::metrics::WITH_WARMUP;
-use crate::format::style;
-use crate::format::text::Text;
+use crate::styled::style;
+use crate::styled::text::Text;
 
 /// Returns the title, the table and the footnotes of the metric `id`, for a terminal with `width`
 /// columns. `csv` has spaces in place of line breaks.

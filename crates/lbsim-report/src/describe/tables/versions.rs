@@ -9,10 +9,11 @@ use super::legend::{INTERVAL_LEGEND, Legend, UNSETTLED_LEGEND};
 use crate::analysis::report::Report;
 use crate::analysis::versions::{MetricChange, PointChange, StatedValue};
 use crate::describe::Captioned;
+use crate::format::metrics;
 use crate::format::number::EstimateParts;
 use crate::format::table::{Column, Table};
-use crate::format::text::text;
-use crate::format::{metrics, style};
+use crate::styled::style;
+use crate::styled::text::text;
 
 /// A longer value, such as a list of samples, is cut to this many characters.
 const MAX_VALUE_CHARS: usize = 32;

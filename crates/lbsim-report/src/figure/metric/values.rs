@@ -10,9 +10,9 @@ use crate::describe::tables::{GROWING_LEGEND, find_short_run_metric};
 use crate::describe::{common, labels};
 use crate::figure::lines::{Mark, Sample};
 use crate::figure::scale::Extent;
-use crate::format::markup::to_unmarked;
 use crate::format::metrics::{self, TrafficUnit, WITH_WARMUP};
-use crate::format::text::Text;
+use crate::styled::markup::to_unmarked;
+use crate::styled::text::Text;
 
 /// The values of one metric at all points, in the unit of the chart's axis, with their caveats.
 pub(super) struct MetricValues<'a> {

@@ -53,7 +53,7 @@ pub fn to_unmarked(text: &Text) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::style;
+    use crate::styled::style;
 
     #[test]
     fn meanings_become_elements_and_all_else_is_escaped() {

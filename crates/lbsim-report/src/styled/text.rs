@@ -20,9 +20,9 @@ macro_rules! text {
     ($template:literal $(, $name:ident $(= $value:expr)?)* $(,)?) => {{
         // The compiler thus rejects a missing or an unused argument. `concat!` keeps it from capturing variables.
         let _ = format_args!(concat!($template) $(, $name = "")*);
-        $crate::format::text::Text::fill($template, &[$((
+        $crate::styled::text::Text::fill($template, &[$((
             concat!("{", stringify!($name), "}"),
-            $crate::format::text::Text::from($crate::format::text::text!(@value $name $($value)?)),
+            $crate::styled::text::Text::from($crate::styled::text::text!(@value $name $($value)?)),
         )),*])
     }};
 }
