@@ -98,12 +98,17 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut KeyVisitor<'_, '_, '
         return;
     }
 
-    moments.keys(keys);
+    // Only a median gives a mean with a fraction of a nanosecond, which a written mean would lose.
+    let is_written_as_median =
+        matches!(keys, KeyVisitor::Write(_)) && moments.mean_ns.fract() != 0.0;
+    if !is_written_as_median {
+        moments.keys(keys);
+    }
 
-    if let KeyVisitor::List(..) = keys {
-        // `Moments` has no fields for these two keys, so they are listed with placeholders.
-        let median_ns = &mut 0.0;
-        let sd_ns = &mut 0.0;
+    if is_written_as_median || matches!(keys, KeyVisitor::List(..)) {
+        let Moments { mean_ns, cv } = *moments;
+        let median_ns = &mut (mean_ns / libm::hypot(cv, 1.0));
+        let sd_ns = &mut (mean_ns * cv);
         rows! { keys;
             /// Median service time. Use `median` and `sd` as an alternative to `mean` and `cv`.
             "median" => median_ns = 0.0, POSITIVE_TIME, "unset";
@@ -411,6 +416,17 @@ mod tests {
     fn two_columns_that_could_hold_the_values_are_refused() {
         let error = parse_quantiles("probability,window_s,latency_ms\n0,60,10\n1,60,30");
         assert!(error.is_err_and(|error| error.contains("`window_s` or `latency_ms`")));
+    }
+
+    #[test]
+    fn a_median_and_its_sd_are_written_as_they_were_stated() {
+        for (median_ns, sd_ns) in [(50_000_000, 70_000_000), (167_000_000, 5_000_000), (1, 999)] {
+            let mut moments = from_median(median_ns as f64, sd_ns as f64);
+            let written = KeyVisitor::serialize(|keys| mean_and_cv(&mut moments, keys));
+            let expected = [("median", median_ns), ("sd", sd_ns)]
+                .map(|(key, ns)| (key.to_owned(), format_duration(ns).into()));
+            assert_eq!(written, expected);
+        }
     }
 
     #[test]
