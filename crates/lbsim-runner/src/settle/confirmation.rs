@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use sim_core::metrics::MetricId;
 use sim_core::util::time::SECOND;
 
 use super::budget::BUDGET_NS;
@@ -46,6 +47,7 @@ impl<E> Stages<'_, E> {
         if indices.is_empty() {
             return Ok(());
         }
+        self.add_baselines(&indices)?;
         let Some(search) = self.find_search() else {
             return self.confirm(indices);
         };
@@ -61,6 +63,22 @@ impl<E> Stages<'_, E> {
             tried.extend(&next);
             self.confirm(next)?;
         }
+        Ok(())
+    }
+
+    /// Repeats the runs of these points with a baseline, if their usual bursts may be the only cause of a miss.
+    fn add_baselines(&mut self, indices: &[usize]) -> Result<(), E> {
+        let mut wanted = Vec::new();
+        for &index in indices {
+            if let Some(point) = self.collect(index).filter(may_miss_by_usual_bursts) {
+                let mut settings = point.stage_settings();
+                settings.always_has_baseline = true;
+                if self.fits(index, settings, self.find_remaining_budget_ns(index)) {
+                    wanted.push((index, settings));
+                }
+            }
+        }
+        self.run(wanted)?;
         Ok(())
     }
 
@@ -120,7 +138,9 @@ impl<E> Stages<'_, E> {
 
     /// Returns the stage that would test the verdict of a point.
     fn find_confirmation(&self, index: usize) -> Option<StageSettings> {
-        let point = self.collect(index).filter(is_open)?;
+        let point = self
+            .collect(index)
+            .filter(|point| list_final_failures(point).is_empty())?;
         let needs_time = !point.is_steady()
             || point.too_short()
             || point.downtime().is_some_and(|it| it.is_censored());
@@ -130,7 +150,7 @@ impl<E> Stages<'_, E> {
         let budget_ns = self.find_remaining_budget_ns(index).min(BUDGET_NS);
         let scenario = &point.scenario;
         let mut previous = point.stage_settings();
-        previous.always_has_baseline = scenario.incident().is_some() && !scenario.needs_baseline();
+        previous.always_has_baseline |= scenario.incident().is_some() && !scenario.needs_baseline();
         if growth == Growth::MoreRuns {
             return self.add_runs((index, &point), previous, MAX_RUNS, budget_ns);
         }
@@ -165,15 +185,28 @@ impl<E> Stages<'_, E> {
     }
 }
 
-/// Returns whether further runs could change the verdict of `point`, in a way that matters. A miss is final, unless queues
-/// that must level off are its only cause.
-fn is_open(point: &Point) -> bool {
+/// Lists the limits that `point` fails, and that further runs would not make it meet. A miss is final, unless its cause is
+/// queues that must level off.
+fn list_final_failures(point: &Point) -> Vec<Limit> {
     let is_final = |(limit, verdict): &(Limit, SloVerdict)| match limit {
         Limit::SteadyQueues if !point.scenario.is_at_capacity() => false,
         Limit::Distrusted(distrust) => *distrust != Distrust::FewRequests,
         _ => *verdict == SloVerdict::Missed,
     };
-    !point.judge().checks.iter().any(is_final)
+    let checks = point.judge().checks.into_iter();
+    checks.filter(is_final).map(|(limit, _)| limit).collect()
+}
+
+/// Returns whether `point` fails only its limit on the downtime, has no baseline, and also has bad requests before or
+/// after its incident. A burst of such requests would count as downtime although the faults have not caused it.
+fn may_miss_by_usual_bursts(point: &Point) -> bool {
+    let incidents = point
+        .run_metrics()
+        .filter_map(|run| run.incident.as_deref());
+    let mut bad_counts = incidents.flat_map(|it| it.before.bad.iter().chain(&it.afterward.bad));
+    !point.scenario.needs_baseline()
+        && bad_counts.any(|count| *count > 0)
+        && matches!(&list_final_failures(point)[..], [limit] if limit.is_on(MetricId::DowntimeS))
 }
 
 /// Returns whether the stage `after` has lengthened the incident of `before`, and both meet the SLO. Its totals would only

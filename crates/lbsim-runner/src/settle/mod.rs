@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `logs.rs` | Tries the logged workers and common policies on a log that its checks do not reproduce, and tries a fault at the peak of a log. |
 //! | `precision.rs` | Adds longer runs or more runs until each result has settled. |
-//! | `confirmation.rs` | Tests a verdict with still longer or more runs, unless the SLO is missed already. |
+//! | `confirmation.rs` | Gives a doubtful downtime its baseline, and tests a verdict with still longer or more runs, unless the SLO is missed already. |
 //!
 //! One budget of estimated work (`budget.rs`) bounds all later stages of a point. No decision reads a clock, so results
 //! are the same on any machine. A step that compares points waits until all of them have their runs, so a shard leaves it

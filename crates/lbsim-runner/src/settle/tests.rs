@@ -290,3 +290,39 @@ fn a_count_is_judged_over_the_first_stage() {
         assert_eq!(point.observed(MetricId::Errors) > 30.0, expected == Met);
     }
 }
+
+/// At 85% load, `random` has a p99 of about 850 ms, and bursts of slower requests that last for seconds. With this seed,
+/// one of them falls into the first runs.
+#[test]
+fn only_a_downtime_that_usual_bursts_could_explain_gets_a_baseline() {
+    use SloVerdict::{Met, Missed};
+    let runs = "replications = 10";
+    for (p99, fault, keys, has_baseline, expected) in [
+        ("1.3s", "slow.factor = 1.001", runs, true, Met),
+        ("1.3s", "slow.factor = 1.001", "", true, Met),
+        ("1.3s", "slow.factor = 2", runs, true, Missed),
+        (
+            "1.3s",
+            "slow.factor = 2",
+            "slo.ok = '>= 1e6'",
+            false,
+            Missed,
+        ),
+        ("60s", "fail_fast = {}", runs, false, Missed),
+    ] {
+        let inputs = Inputs {
+            scenario: format!(
+                "policy = 'random'\nheartbeat = 'off'\nbalancers.count = 1\nseed = 1\n{keys}\n\
+                 duration = '200s'\nworkload.arrivals.poisson.rate = '85%'\nslo.p99 = '{p99}'\n\
+                 servers = [{{ count = 8, concurrency = 4, service_time = '100ms' }}]\n\
+                 faults = [{{ for = '30s', {fault} }}]"
+            ),
+            ..Inputs::default()
+        };
+        let sweep = Sweep::restore(inputs, Loader::default()).expect("valid");
+        let results = sweep.simulate(&Executor::new(None)).expect("it fits");
+        let point = results.expect("not stopped").points.remove(0);
+        assert_eq!(point.scenario.needs_baseline(), has_baseline, "{fault}");
+        assert_eq!(point.judge().verdict, Some(expected), "{fault}");
+    }
+}
