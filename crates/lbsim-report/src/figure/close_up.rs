@@ -77,14 +77,21 @@ impl BadRequests {
     /// Returns whether a plot of such requests shows something about `series` that the plot of its errors does not. A
     /// request that never gets a response is both failed and slow.
     fn adds_to_errors(self, series: Series<'_>) -> bool {
-        let count_bad = |kind: Self| -> f64 {
-            let shares = kind.list_shares(series);
-            let in_outages = shares.iter().filter(|share| share.is_outage);
-            in_outages.map(|share| share.bad).sum()
-        };
         self.measure_downtime_ns(series) > 0
-            && (count_bad(self) - count_bad(Self::Failed)).abs() >= 1.0
+            && differ_in_outages(&self.list_shares(series), &Self::Failed.list_shares(series))
     }
+}
+
+/// Returns whether two lists of the same steps differ by at least one bad request during the outages. Equal totals
+/// are not enough, because the requests could be bad at different times.
+fn differ_in_outages(first: &[BadShare], second: &[BadShare]) -> bool {
+    let [first, second] =
+        [first, second].map(|shares| shares.iter().filter(|share| share.is_outage));
+    let differences = first
+        .clone()
+        .zip(second.clone())
+        .map(|(a, b)| (a.bad - b.bad).abs());
+    first.count() != second.count() || differences.sum::<f64>() >= 1.0
 }
 
 /// Returns the close-ups, starting with the one that explains the most downtime. There are none if the incident
@@ -333,6 +340,23 @@ mod tests {
             run.timeline.errors = vec![500, 0, later_errors];
             let errors = list_error_shares(&run, study.first());
             assert_eq!(list_failing_times_ns(&errors).len(), expected);
+        }
+    }
+
+    #[test]
+    fn equally_many_bad_requests_at_other_times_are_a_difference() {
+        let study = crate::analysis::test_points::scenario("");
+        let list_shares = |errors: [u64; 3]| {
+            let mut run = sim_core::metrics::incident::IncidentResult::default();
+            run.timeline.interval_ns = SECOND;
+            run.timeline.requests = vec![1_000; 3];
+            run.timeline.errors = errors.to_vec();
+            run.outages_ns.push(0..2 * SECOND);
+            list_error_shares(&run, study.first())
+        };
+        let errors = list_shares([50, 0, 0]);
+        for (other, expected) in [([50, 0, 9], false), ([51, 0, 0], true), ([0, 50, 0], true)] {
+            assert_eq!(differ_in_outages(&errors, &list_shares(other)), expected);
         }
     }
 
