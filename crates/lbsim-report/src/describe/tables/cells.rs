@@ -221,7 +221,7 @@ impl<'a> CellFormatter<'a> {
         let capacity = report.capacity.as_ref().filter(|_| style.merged.is_empty());
         let is_capacity_limit = capacity.is_some_and(|capacity| capacity.is_limit(point));
         if is_capacity_limit {
-            self.legend.add("outline: the result of the row");
+            self.legend.add("outline: the point that the search found");
         }
         Estimate {
             parts: text.parts,

@@ -115,7 +115,7 @@ fn choose_rate<'s>(numbers: &[&'s Column]) -> Result<Candidate<'s>, UserError> {
 
     match rates.pop() {
         Some(rate) if rate_names::is_named_as_other_quantity(&rate.column.name) => {
-            let problem = "by its name, the only rate of the series does not count all requests";
+            let problem = "the name of the rate says that it does not count all requests";
             Err(UserError::new(problem)
                 .with_help("export the rate of all requests, whatever their status is")
                 .with_help(format!(

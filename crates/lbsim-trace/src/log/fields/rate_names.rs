@@ -74,11 +74,11 @@ pub fn is_named_as_other_quantity(name: &str) -> bool {
     let is_other = |word: &String| is_outcome(word) || OTHER_WORDS.contains(&word.as_str());
     // Any other number can be a part of an address or of the name of a pod.
     let is_status_legend = match &words[..] {
-        [first, ..] if is_status(first) => {
+        [first, ..] if is_final_status(first) => {
             words.get(1).is_none_or(|word| word.parse::<u8>().is_err())
         }
         _ => words.array_windows().any(|[before, word]| {
-            matches!(before.as_str(), "http" | "status" | "code") && is_status(word)
+            matches!(before.as_str(), "http" | "status" | "code") && is_final_status(word)
         }),
     };
 
@@ -89,7 +89,8 @@ pub fn is_named_as_other_quantity(name: &str) -> bool {
         || labels.iter().any(|label| selects_other_quantity(label))
 }
 
-fn is_status(word: &str) -> bool {
+/// Returns whether `word` is the status of a final response. A smaller number, such as 100, more often means something else.
+fn is_final_status(word: &str) -> bool {
     matches!(word.parse(), Ok(200..600_u16))
 }
 
