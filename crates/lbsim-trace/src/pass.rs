@@ -11,7 +11,6 @@ use super::log::BadLine;
 use super::order::{MAX_KEPT, Scan, Sorted};
 use super::reader::{Reader, TraceFile};
 use super::request::{Request, arrange};
-use super::skipped::SkippedLines;
 
 /// The requests of a trace or of its window that are still to come.
 pub enum Pass {
@@ -108,10 +107,10 @@ impl Pass {
         }
     }
 
-    /// Returns the statistics of the lines that this pass has parsed, if it parses any.
-    pub fn skipped(&self) -> Option<&SkippedLines> {
+    /// Returns the reader of this pass, if it parses any lines.
+    pub fn reader(&self) -> Option<&Reader> {
         match self {
-            Self::Streamed(stream) => Some(&stream.reader.skipped),
+            Self::Streamed(stream) => Some(&stream.reader),
             Self::Sorted { .. } => None,
         }
     }

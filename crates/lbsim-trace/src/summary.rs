@@ -53,6 +53,9 @@ pub struct Summary {
     /// The requests of each class that has a path, and then the rest.
     #[serde(default)]
     pub classes: Vec<LoggedClass>,
+    /// Present if lines have a 5xx status, but lack a field of the requests.
+    #[serde(default)]
+    pub error_events: Option<ErrorEvents>,
     /// The lines that were read and skipped, also outside the window.
     pub skipped: SkippedLines,
     /// Present if the detected service times end with the response headers, and the responses last much longer.
@@ -70,6 +73,16 @@ pub struct LoggedClass {
     pub internal_errors: u64,
     /// The mean service time of the successes at speed 1, if there are any with a service time.
     pub mean_service_ns: Option<Nanos>,
+}
+
+/// The lines of an application's log that have a 5xx status, but lack a field of its requests. They are not replayed,
+/// although each may be a failed request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErrorEvents {
+    /// Their number.
+    pub count: u64,
+    /// The number of the first of them in the file, counted from 1.
+    pub first_line: u64,
 }
 
 /// The successful responses of a whole log, which last much longer than their headers take to arrive.
@@ -104,6 +117,21 @@ impl Summary {
 
     /// Returns the share of the requests with status 500, in the class with this index or else in all of them.
     pub fn find_error_rate(&self, class: Option<usize>) -> f64 {
+        self.find_error_rate_with(0, class)
+    }
+
+    /// Returns an upper bound of [`Self::find_error_rate`], in case each of the `error_events` is another failure of
+    /// that class.
+    pub fn find_max_error_rate(&self, class: Option<usize>) -> f64 {
+        self.find_error_rate_with(self.count_error_events(), class)
+    }
+
+    /// Returns the number of the [`ErrorEvents`].
+    pub fn count_error_events(&self) -> u64 {
+        self.error_events.map_or(0, |events| events.count)
+    }
+
+    fn find_error_rate_with(&self, other_errors: u64, class: Option<usize>) -> f64 {
         let (errors, requests) = match class {
             Some(index) => self
                 .classes
@@ -114,7 +142,7 @@ impl Summary {
                 self.requests,
             ),
         };
-        errors as f64 / requests.max(1) as f64
+        (errors + other_errors).min(requests) as f64 / requests.max(1) as f64
     }
 
     /// Summarizes the window of `file`. Parses the requests only if its `scan` has not kept them.
@@ -141,10 +169,15 @@ impl Summary {
         }
 
         // The scan stops early in a long file, so the full pass may have skipped more lines.
-        let skipped = match pass.skipped() {
-            Some(skipped) if skipped.lines >= scan.skipped.lines => skipped,
-            _ => &scan.skipped,
+        let (skipped, error_events) = match pass.reader() {
+            Some(reader) if reader.skipped.lines >= scan.skipped.lines => {
+                (&reader.skipped, &reader.error_events[..])
+            }
+            _ => (&scan.skipped, &scan.error_events[..]),
         };
+        let mut error_events = error_events
+            .iter()
+            .filter(|event| event.may_be_within(config.window_ns, pass.first_ns()));
         let long_responses = match (&config.service_time, log.whole_duration_field()) {
             (TraceField::Detected, Some(field)) => LongResponses::find(field, scan.times),
             _ => None,
@@ -165,6 +198,10 @@ impl Summary {
             fleet: meter.read(),
             speeds: meter.speeds.unwrap_or_default(),
             classes: totals.classes,
+            error_events: error_events.next().map(|first| ErrorEvents {
+                count: 1 + error_events.count() as u64,
+                first_line: first.line,
+            }),
             skipped: skipped.clone(),
             long_responses,
             several_backends,

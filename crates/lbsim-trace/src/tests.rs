@@ -249,7 +249,10 @@ fn late_lines_of_a_stream_are_reported() {
         first_line: 3,
         count: 1,
     };
-    assert_eq!(pass.skipped().expect("a stream").bad_lines, [expected]);
+    assert_eq!(
+        pass.reader().expect("a stream").skipped.bad_lines,
+        [expected]
+    );
 }
 
 /// The bytes that [`open_and_count`] has read.

@@ -375,3 +375,40 @@ fn the_errors_of_the_log_miss_only_a_stated_limit() {
         "{item:?}"
     );
 }
+
+/// Returns a sandbox with a log of 2,000 requests, of which 2% have status 500, and with that many incomplete `events`.
+fn write_log_with_events(events: usize) -> Sandbox {
+    let mut log = String::new();
+    for number in 0..2_000 {
+        let at_ms = 50 * number + 7;
+        let status = if number % 50 == 0 { 500 } else { 200 };
+        let request = format!(r#""status":{status},"path":"/a","took_ms":20"#);
+        writeln!(log, r#"{{"start_ms":{at_ms},{request}}}"#).expect("memory");
+        if number < events {
+            writeln!(log, r#"{{"start_ms":{at_ms},"status_code":500}}"#).expect("memory");
+        }
+    }
+    Sandbox::with_files(&[("a.csv", &log)])
+}
+
+#[test]
+fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
+    let doubt = "incomplete 5xx lines";
+    for (events, options, expected, reason) in [
+        (100, "--slo errors=7.1%", 0, "met"),
+        (100, "--slo errors=6.9%", 1, doubt),
+        (100, "--slo errors=2.1%", 1, doubt),
+        (100, "--slo errors=139", 1, doubt),
+        (100, "--set expect.error_rate=<=4%", 1, doubt),
+        (100, "--slo errors=1.9%", 1, "(error rate of the log)"),
+        (200, "--slo p99=2s", 0, "met"),
+        (201, "--slo p99=2s", 1, doubt),
+    ] {
+        let sandbox = write_log_with_events(events);
+        let (code, screen) = gate(&sandbox, &format!("--servers 2 {options}"));
+        assert_eq!(code, expected, "{options}: {screen}");
+        assert_eq!(screen.contains(doubt), reason == doubt, "{screen}");
+        let lines = format!("{events} incomplete lines with a 5xx status (first: line 2)");
+        assert_contains(&screen, &[reason, &lines]);
+    }
+}

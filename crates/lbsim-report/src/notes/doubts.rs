@@ -98,6 +98,10 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         Distrust::OverloadedBaseline => {
             "the queues already grow before the fault. Add servers, or lower `--rate`"
         }
+        Distrust::ErrorEvents => {
+            "the incomplete lines with a 5xx status could be failed requests. If they are, log them with the same \
+            status, duration and path fields as other requests. Otherwise, filter them out"
+        }
         Distrust::TooShort => "the runs are too short. Set a longer `--duration`",
         Distrust::FewRequests => {
             "there are too few requests for a limited percentile. Raise `--replications`"

@@ -16,6 +16,14 @@ impl Point {
         matches!(&self.scenario.workload.arrivals, Arrivals::Trace(trace) if trace.scale_rate > MAX_TRAFFIC_FACTOR)
     }
 
+    /// Returns whether the log has clearly more traffic than its replay, if its error events are failed requests.
+    pub(super) fn may_lack_logged_traffic(&self) -> bool {
+        self.study.trace_summary.as_ref().is_some_and(|log| {
+            (log.requests + log.count_error_events()) as f64 / log.requests as f64
+                > MAX_TRAFFIC_FACTOR
+        })
+    }
+
     /// Returns whether the point replays a log, and some server may get more load than any logged server had.
     pub fn may_be_busier_than_log(&self) -> bool {
         let (Arrivals::Trace(trace), Some(log)) =

@@ -45,6 +45,8 @@ pub enum Distrust {
     EqualTimeouts,
     /// See [`Point::is_overloaded_by_setup`].
     OverloadedBaseline,
+    /// If the [error events](lbsim_trace::ErrorEvents) of the log are failed requests, they break a limit or add much traffic.
+    ErrorEvents,
     /// A limit is on a percentile for which the runs have too few requests.
     FewRequests,
     /// The runs are [too short](Point::too_short) for a latency in `[expect]`. An SLO has its limit on the queues for that.
@@ -69,6 +71,7 @@ impl Distrust {
             Self::UnusedTarget => "fault on unused servers",
             Self::EqualTimeouts => "equal timeouts",
             Self::OverloadedBaseline => "overloaded before the fault",
+            Self::ErrorEvents => "incomplete 5xx lines",
             Self::FewRequests => "too few requests",
             Self::TooShort => "runs too short",
         }
@@ -101,6 +104,12 @@ impl Point {
     /// Lists the reasons not to rely on a verdict on the SLO, in the order in which the user should address them.
     pub fn list_distrust(&self) -> Vec<Distrust> {
         let mut found = self.list_distrust_of_all_values();
+        let mut stated = self.study.slo.bounds().iter();
+        if stated.any(|bound| self.depends_on_error_events(bound))
+            && !found.contains(&Distrust::ErrorEvents)
+        {
+            found.push(Distrust::ErrorEvents);
+        }
         found.extend(
             self.limits_too_few_requests()
                 .then_some(Distrust::FewRequests),
@@ -113,6 +122,8 @@ impl Point {
         let metric = bound.metric;
         if let Some(distrust) = self.list_distrust_of_all_values().first() {
             Some(*distrust)
+        } else if self.depends_on_error_events(bound) {
+            Some(Distrust::ErrorEvents)
         } else if self.cannot_limit(metric) {
             Some(Distrust::FewRequests)
         } else {
@@ -129,6 +140,7 @@ impl Point {
             add_if(log.several_backends.is_some(), Distrust::SeveralBackends);
             add_if(log.long_responses.is_some(), Distrust::StreamedResponses);
         }
+        add_if(self.may_lack_logged_traffic(), Distrust::ErrorEvents);
         add_if(self.has_too_few_logged_workers(), Distrust::TooFewWorkers);
         add_if(
             self.find_assumed_workers().is_some(),

@@ -1,6 +1,7 @@
 //! Adds the errors of the application in a replayed log to the simulated errors. A replay leaves them out, because no
 //! fleet would prevent them, but they count toward each limit that the user states.
 
+use lbsim_trace::Summary;
 use sim_core::metrics::MetricId;
 
 use super::Point;
@@ -15,13 +16,27 @@ impl Point {
         refuted.cloned().map(Limit::Bound).collect()
     }
 
-    /// Returns the share of status 500 in the log, if these errors break `bound` alone, or together with simulated errors
-    /// that do not. All limits apply to the whole of a log, because its traffic changes.
+    /// Returns the share of status 500 in the log, if these errors break `bound`.
     pub fn find_refuting_error_rate(&self, bound: &Expectation) -> Option<f64> {
+        let (log, class) = self.find_logged_class(bound)?;
+        let logged = log.find_error_rate(class);
+        self.is_broken_by(bound, logged).then_some(logged)
+    }
+
+    /// Returns whether the log breaks `bound` only if its [error events](Summary::error_events) are failed requests.
+    pub(super) fn depends_on_error_events(&self, bound: &Expectation) -> bool {
+        self.find_logged_class(bound).is_some_and(|(log, class)| {
+            self.is_broken_by(bound, log.find_max_error_rate(class))
+                && !self.is_broken_by(bound, log.find_error_rate(class))
+        })
+    }
+
+    /// Returns whether the error rate `logged` breaks `bound` alone, or together with simulated errors that do not. All
+    /// limits apply to the whole of a log, because its traffic changes.
+    fn is_broken_by(&self, bound: &Expectation, logged: f64) -> bool {
         let metric = bound.metric;
-        let logged = self.find_logged_error_rate(metric.scope);
         if logged <= 0.0 || bound.is_off() {
-            return None;
+            return false;
         }
 
         // Each of these metrics is a multiple of the share of the errors, or of the share of the successes.
@@ -42,28 +57,27 @@ impl Point {
                 false,
                 observe(MetricId::GoodputPerS) / observe(MetricId::SuccessRate),
             ),
-            _ => return None,
+            _ => return false,
         };
         if counts_errors != bound.comparison.is_upper_bound() || !factor.is_normal() {
-            return None;
+            return false;
         }
 
-        // This converts an error rate to the share that the metric counts, and also that share to an error rate.
+        // The share of the successes and the error rate add up to 1, so one function converts in both directions.
         let convert = |share: f64| if counts_errors { share } else { 1.0 - share };
         let accepts = |error_rate: f64| bound.accepts(factor * convert(error_rate));
         let simulated = convert(observe(metric.id) / factor);
         let combined = logged + (1.0 - logged) * simulated;
         let is_broken_alone = accepts(0.0) && !accepts(logged);
-        (is_broken_alone || (accepts(simulated) && !accepts(combined))).then_some(logged)
+        is_broken_alone || (accepts(simulated) && !accepts(combined))
     }
 
-    /// Returns the share of status 500 in the log, among the requests of `class` or else among all.
-    fn find_logged_error_rate(&self, class: Option<&str>) -> f64 {
-        let Some(log) = &self.study.trace_summary else {
-            return 0.0;
-        };
+    /// Returns the replayed log, and the index of its class that `bound` limits. That is `None` for all requests.
+    fn find_logged_class(&self, bound: &Expectation) -> Option<(&Summary, Option<usize>)> {
+        let log = self.study.trace_summary.as_ref()?;
         let names = self.scenario.kind_names();
         let mut classes = names.filter(|_| self.scenario.has_kinds_by_path());
-        log.find_error_rate(classes.position(|name| Some(name) == class))
+        let class = classes.position(|name| Some(name) == bound.metric.scope);
+        Some((log, class))
     }
 }

@@ -61,6 +61,7 @@ impl Series {
             fleet: LoggedFleet::default(),
             speeds: Speeds::default(),
             classes: vec![LoggedClass::default(); config.layout.class_paths.len()],
+            error_events: None,
             skipped: SkippedLines::default(),
             long_responses: None,
             several_backends: None,

@@ -225,6 +225,16 @@ fn a_stored_log_check_is_read_even_if_this_build_would_skip_it() {
 }
 
 #[test]
+fn results_of_a_log_with_servers_never_say_that_it_names_none() {
+    for name in archive::list() {
+        let (sandbox, _) = unpack(&name);
+        let (_, screen, _) = sandbox.lbsim("sweep checked --verbose");
+        assert!(screen.contains("key: none"), "{name}: {screen}");
+        assert!(!screen.contains("server: none"), "{name}: {screen}");
+    }
+}
+
+#[test]
 fn a_table_that_lacks_rows_hides_no_run() {
     let (sandbox, expected) = unpack(UNNUMBERED[1]);
     let table = sandbox.read("grid/runs.csv");

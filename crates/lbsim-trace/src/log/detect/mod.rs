@@ -64,6 +64,7 @@ fn choose_fields(
     };
     stated::assign(&mut choice, sample, config)?;
     events::keep_requests(sample, &mut choice, config);
+    events::keep_common_paths(sample, &choice)?;
     names::assign(&mut choice, sample, config)?;
     if sample.syntax.is_text() {
         unnamed::assign(&mut choice, sample, config)?;
@@ -142,6 +143,9 @@ fn complete(
         is_from_proxy: is_proxy || has_addresses || units::has_names_in_seconds(sample),
         is_zero_success: !is_proxy
             && column(Part::Status).is_some_and(|statuses| !events::has_2xx(statuses)),
+        has_error_events: sample.syntax.has_events()
+            && choice.program.is_none()
+            && config.layout.status != TraceField::Off,
         key,
         class_paths: config.layout.class_paths.clone(),
         has_service_times: has_service_times && fields.main_duration().is_some(),

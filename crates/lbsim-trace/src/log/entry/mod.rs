@@ -12,7 +12,9 @@ use super::bad_line::{BadLine, ParseError, ValueKind};
 use super::fields::Part;
 use super::format::LogFormat;
 use super::records::{self, Scratch, json};
-use super::values::{self, NO_RESPONSE, is_placeholder, is_proxy_itself, last_attempt};
+use super::values::{
+    self, NO_RESPONSE, is_placeholder, is_proxy_itself, is_server_error, last_attempt,
+};
 
 /// The status of a successful request whose line has no HTTP status.
 const STATUS_OK: u16 = 200;
@@ -128,28 +130,6 @@ impl<'a> Entry<'a> {
         matches!(self.status, 100..=498) && self.status != STATUS_TOO_MANY_REQUESTS
     }
 
-    /// Returns whether the line has a 5xx, and the time and the path of a request, but lacks its duration. Another line
-    /// may describe the same request. The known programs give every request a duration.
-    pub fn is_failure_event(&self) -> bool {
-        let has = |part: Part| !self.text(part).is_empty();
-        self.lacks_duration()
-            && self.log.program.name.is_empty()
-            && has(Part::Time)
-            && self.log.path().is_none_or(has)
-            && matches!(
-                values::parse_status(self.text(Part::Status)),
-                Some(500..600)
-            )
-    }
-
-    /// Returns whether the format has a duration, but the line has no cell for it.
-    fn lacks_duration(&self) -> bool {
-        let is_absent = |part: Part| self.cells[part as usize].is_none();
-        is_absent(Part::Latency)
-            && is_absent(Part::Service)
-            && self.log.fields.main_duration().is_some()
-    }
-
     /// Fills in this entry from `record`. Returns whether that is a request to a server.
     fn read(&mut self, record: &'a str, scratch: &'a mut Scratch) -> Result<bool, ParseError> {
         let log = self.log;
@@ -214,10 +194,13 @@ impl<'a> Entry<'a> {
             return Ok(false);
         }
 
+        let is_absent = |part: Part| self.cells[part as usize].is_none();
         let lacks_status = fields[Part::Status]
             .as_ref()
-            .filter(|_| self.cells[Part::Status as usize].is_none());
-        let lacks_duration = fields.main_duration().filter(|_| self.lacks_duration());
+            .filter(|_| is_absent(Part::Status));
+        let lacks_duration = fields
+            .main_duration()
+            .filter(|_| is_absent(Part::Latency) && is_absent(Part::Service));
         if !self.log.syntax.has_events() {
             return match lacks_status.or(lacks_duration) {
                 Some(field) => Err(BadLine::MissingField {
@@ -227,16 +210,22 @@ impl<'a> Entry<'a> {
             };
         }
 
-        if self.is_failure_event() {
-            return Ok(true);
+        // Some loggers give only errors a status.
+        if lacks_duration.is_some() || (lacks_status.is_some() && !self.log.is_zero_success) {
+            return Ok(false);
         }
 
-        // Some loggers give only errors a status.
-        let needs_both = fields.has(Part::Status) && !self.log.is_zero_success;
+        // The failure of an outgoing call can have a duration too.
+        let lacks_path =
+            self.log.has_error_events && fields.has(Part::Path) && is_absent(Part::Path);
+        if lacks_path && is_server_error(self.text(Part::Status)) {
+            return Ok(false);
+        }
+
         let parts = [Part::Status, Part::Latency, Part::Service];
         let has_field = parts.iter().any(|part| fields.has(*part));
         let has_value = parts.iter().any(|part| !self.text(*part).is_empty());
-        Ok((has_value || !has_field) && !(needs_both && lacks_status.or(lacks_duration).is_some()))
+        Ok(has_value || !has_field)
     }
 
     fn parse_status(&self) -> Result<u16, BadLine> {

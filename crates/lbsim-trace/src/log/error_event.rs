@@ -1,0 +1,163 @@
+//! Finds the lines of an application's log that have a 5xx status, but lack a field of its requests.
+//!
+//! Such a line can be all that a failed request has left in the log. It can also repeat a failure that another line has, or
+//! describe an outgoing call that was retried. The file does not show which, so these lines are only counted.
+
+use sim_core::util::time::Nanos;
+
+use super::fields::{Part, find_meaning, split_name};
+use super::format::LogFormat;
+use super::records::Scratch;
+use super::values::{is_server_error, parse_stamp};
+
+/// A line with a 5xx status that is not read as a request.
+#[derive(Clone, Copy)]
+pub struct ErrorEvent {
+    /// The number of the line, counted from 1.
+    pub line: u64,
+    /// Its timestamp, if it has one in the field of the requests.
+    at_ns: Option<i64>,
+}
+
+impl ErrorEvent {
+    /// Returns the event of the `record` in this `line`, if a 5xx follows any name of a status there. Events often have
+    /// other fields than requests do, or have the status only in their message.
+    pub fn find(log: &LogFormat, line: u64, record: &str, scratch: &mut Scratch) -> Option<Self> {
+        if !log.has_error_events {
+            return None;
+        }
+
+        let words = record.split(|c: char| !c.is_alphanumeric());
+        let mut previous = "";
+        for word in words.filter(|word| !word.is_empty()) {
+            if word.starts_with('5') && is_server_error(word) && ends_name_of_status(log, previous)
+            {
+                let at_ns = parse_time(log, record, scratch);
+                return Some(Self { line, at_ns });
+            }
+            previous = word;
+        }
+        None
+    }
+
+    /// Returns whether the event can lie in `window_ns`, which counts from the first arrival `first_ns`.
+    pub fn may_be_within(self, window_ns: Option<(Nanos, Nanos)>, first_ns: i64) -> bool {
+        let (Some(at_ns), Some((from_ns, to_ns))) = (self.at_ns, window_ns) else {
+            return true;
+        };
+        (from_ns..to_ns).contains(&at_ns.max(first_ns).abs_diff(first_ns))
+    }
+}
+
+/// Returns whether `word` is the end of the name of the log's status, or of a usual name such as `errorCode`.
+fn ends_name_of_status(log: &LogFormat, word: &str) -> bool {
+    let last = split_name(word).pop();
+    let own = log.fields[Part::Status].as_ref();
+    let is_usual = |name: &str| find_meaning(name).is_some_and(|it| it.part == Part::Status);
+    is_usual(word)
+        || last.as_deref().is_some_and(is_usual)
+        || own.is_some_and(|field| split_name(&field.name).pop() == last)
+}
+
+fn parse_time(log: &LogFormat, record: &str, scratch: &mut Scratch) -> Option<i64> {
+    let field = log.fields[Part::Time].as_ref()?;
+    let cells = log.syntax.list_cells(record, scratch);
+    let (_, text) = cells.iter().find(|(place, _)| *place == field.place)?;
+    let (ns, _) = parse_stamp(&field.style.normalize(text)?, field.unit_ns, log.date_order)?;
+    Some(ns)
+}
+
+#[cfg(test)]
+mod tests {
+    use sim_core::config::{TraceConfig, TraceField};
+    use sim_core::util::time::SECOND;
+
+    use crate::Traces;
+    use crate::tests::{open, write_temporary_file};
+
+    /// Returns the requests, those with status 500, and the error events of `text`.
+    fn count(text: &str, config: &TraceConfig) -> (u64, u64, u64) {
+        let file = write_temporary_file(text.as_bytes());
+        let summary = Traces::new(open).summarize(file.path(), config);
+        let summary = summary.expect("valid");
+        let errors = summary.classes[0].internal_errors;
+        (summary.requests, errors, summary.count_error_events())
+    }
+
+    /// Returns `count` successes in JSON, one per second.
+    fn write_successes(count: u64) -> String {
+        let line = |second| {
+            format!(r#"{{"start_ms":{second}007,"status":200,"path":"/a","took_ms":50}}"#) + "\n"
+        };
+        (1..=count).map(line).collect()
+    }
+
+    #[test]
+    fn a_line_with_a_5xx_is_a_request_only_if_it_has_all_fields() {
+        for (fields, expected) in [
+            (r#""status":500,"path":"/a","took_ms":9"#, (6, 1, 0)),
+            (r#""status":500,"path":"/a","took_ms":null"#, (6, 1, 0)),
+            (r#""status":500,"path":"/a""#, (5, 0, 1)),
+            (r#""status":500,"msg":"unhandled""#, (5, 0, 1)),
+            (r#""status_code":"500","took_ms":9"#, (5, 0, 1)),
+            (r#""err":{"statusCode":500},"status":500"#, (5, 0, 1)),
+            (r#""status":500,"took_ms":9"#, (5, 0, 1)),
+            (r#""status":404,"took_ms":9"#, (6, 0, 0)),
+            (r#""errorCode":599"#, (5, 0, 1)),
+            (r#""msg":"failed with status 503""#, (5, 0, 1)),
+            (r#""status":499,"code":600"#, (5, 0, 0)),
+            (r#""status":404,"bytes":500"#, (5, 0, 0)),
+        ] {
+            let text = write_successes(5) + &format!(r#"{{"start_ms":6011,{fields}}}"#);
+            assert_eq!(count(&text, &TraceConfig::default()), expected, "{fields}");
+        }
+    }
+
+    #[test]
+    fn an_event_counts_in_its_window_and_without_a_time_in_every_window() {
+        let events = "{\"start_ms\":3500,\"status\":500}\n{\"status\":500}\n";
+        let text = write_successes(9) + events;
+        for (from_s, to_s, expected) in [(0, 2, 1), (2, 4, 2), (3, 5, 1)] {
+            let config = TraceConfig {
+                window_ns: Some((from_s * SECOND, to_s * SECOND)),
+                ..TraceConfig::default()
+            };
+            assert_eq!(count(&text, &config), (2, 0, expected), "from {from_s} s");
+        }
+    }
+
+    #[test]
+    fn an_event_can_have_the_stated_field_of_the_status() {
+        let text = write_successes(5) + r#"{"start_ms":6011,"status":500}"#;
+        let mut config = TraceConfig::default();
+        config.layout.status = TraceField::Named("reply.rc".to_owned());
+        assert_eq!(
+            count(&text.replace("status", "reply.rc"), &config),
+            (5, 0, 1)
+        );
+    }
+
+    #[test]
+    fn no_event_counts_if_the_status_is_off() {
+        let text = write_successes(5) + r#"{"start_ms":6011,"status":500}"#;
+        let mut config = TraceConfig::default();
+        config.layout.status = TraceField::Off;
+        assert_eq!(count(&text, &config), (5, 0, 0));
+    }
+
+    #[test]
+    fn events_count_in_text_unless_a_known_proxy_logs_every_request() {
+        for (request, events) in [
+            ("level=info status=200 duration=12ms", 1),
+            (
+                "heroku[router]: path=/ dyno=web.1 connect=0ms service=12ms status=200",
+                0,
+            ),
+        ] {
+            let line = |second, text| format!("2026-11-04T10:00:0{second}.123+00:00 {text}\n");
+            let requests: String = (0..5).map(|second| line(second, request)).collect();
+            let text = requests + &line(6, "app[web.1]: ERROR: status=500, msg=failed");
+            assert_eq!(count(&text, &TraceConfig::default()), (5, 0, events));
+        }
+    }
+}
