@@ -403,6 +403,9 @@ fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
         (100, "--slo errors=1.9%", 1, "(error rate of the log)"),
         (200, "--slo p99=2s", 0, "met"),
         (201, "--slo p99=2s", 1, doubt),
+        // Each 1x is 5% of the capacity, so 5% more traffic takes a tenth of the rest at 13.3x.
+        (100, "--slo p99=2s --rate 13x", 0, "met"),
+        (100, "--slo p99=2s --rate 14x", 1, doubt),
     ] {
         let sandbox = write_log_with_events(events);
         let (code, screen) = gate(&sandbox, &format!("--servers 2 {options}"));

@@ -99,8 +99,8 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
             "the queues already grow before the fault. Add servers, or lower `--rate`"
         }
         Distrust::ErrorEvents => {
-            "the incomplete lines with a 5xx status could be failed requests. If they are, log them with the same \
-            status, duration and path fields as other requests. Otherwise, filter them out"
+            "the incomplete lines with a 5xx status could be failed requests. If they repeat a logged request or describe \
+            an outgoing call, remove them. Otherwise, give them the status and duration fields of the other requests"
         }
         Distrust::TooShort => "the runs are too short. Set a longer `--duration`",
         Distrust::FewRequests => {

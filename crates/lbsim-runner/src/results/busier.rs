@@ -16,12 +16,17 @@ impl Point {
         matches!(&self.scenario.workload.arrivals, Arrivals::Trace(trace) if trace.scale_rate > MAX_TRAFFIC_FACTOR)
     }
 
-    /// Returns whether the log has clearly more traffic than its replay, if its error events are failed requests.
+    /// Returns whether the error events of the log, if they are failed requests, would add clearly more traffic. They must
+    /// be a small share of the traffic, and an equally small share of the spare capacity.
     pub(super) fn may_lack_logged_traffic(&self) -> bool {
-        self.study.trace_summary.as_ref().is_some_and(|log| {
-            (log.requests + log.count_error_events()) as f64 / log.requests as f64
-                > MAX_TRAFFIC_FACTOR
-        })
+        let Some(log) = &self.study.trace_summary else {
+            return false;
+        };
+        let share = log.count_error_events() as f64 / log.requests as f64;
+        let max_share = MAX_TRAFFIC_FACTOR - 1.0;
+        let after_faults = self.scenario.load_factor_after_faults().unwrap_or(1.0);
+        let load_factor = after_faults.max(1.0) * (1.0 + share / max_share);
+        share > max_share || (share > 0.0 && self.scenario.is_full_at(load_factor))
     }
 
     /// Returns whether the point replays a log, and some server may get more load than any logged server had.

@@ -3,12 +3,17 @@
 //! Such a line can be all that a failed request has left in the log. It can also repeat a failure that another line has, or
 //! describe an outgoing call that was retried. The file does not show which, so these lines are only counted.
 
+use std::ops::RangeInclusive;
+
 use sim_core::util::time::Nanos;
 
 use super::fields::{Part, find_meaning, split_name};
 use super::format::LogFormat;
 use super::records::Scratch;
-use super::values::{is_server_error, parse_stamp};
+use super::values::parse_stamp;
+
+/// The standard 5xx statuses of HTTP. A higher number is more often another code, such as SMTP's 550.
+const SERVER_ERRORS: RangeInclusive<u16> = 500..=511;
 
 /// A line with a 5xx status that is not read as a request.
 #[derive(Clone, Copy)]
@@ -27,11 +32,17 @@ impl ErrorEvent {
             return None;
         }
 
-        let words = record.split(|c: char| !c.is_alphanumeric());
+        // A path is one word, and an escaped line break is not a part of the next word.
+        let is_separator = |c: char| !c.is_alphanumeric() && c != '/';
+        let words = record
+            .split("\\n")
+            .flat_map(|text| text.split(is_separator));
         let mut previous = "";
         for word in words.filter(|word| !word.is_empty()) {
-            if word.starts_with('5') && is_server_error(word) && ends_name_of_status(log, previous)
-            {
+            let is_error = word
+                .parse()
+                .is_ok_and(|status| SERVER_ERRORS.contains(&status));
+            if is_error && ends_name_of_status(log, previous) {
                 let at_ns = parse_time(log, record, scratch);
                 return Some(Self { line, at_ns });
             }
@@ -101,11 +112,12 @@ mod tests {
             (r#""status":500,"msg":"unhandled""#, (5, 0, 1)),
             (r#""status_code":"500","took_ms":9"#, (5, 0, 1)),
             (r#""err":{"statusCode":500},"status":500"#, (5, 0, 1)),
-            (r#""status":500,"took_ms":9"#, (5, 0, 1)),
-            (r#""status":404,"took_ms":9"#, (6, 0, 0)),
-            (r#""errorCode":599"#, (5, 0, 1)),
+            (r#""status":500,"took_ms":9"#, (6, 1, 0)),
+            (r#""errorCode":511"#, (5, 0, 1)),
+            (r#""msg":"boom\nstatus: 500""#, (5, 0, 1)),
+            (r#""path":"/status/500""#, (5, 0, 0)),
             (r#""msg":"failed with status 503""#, (5, 0, 1)),
-            (r#""status":499,"code":600"#, (5, 0, 0)),
+            (r#""status":499,"code":512"#, (5, 0, 0)),
             (r#""status":404,"bytes":500"#, (5, 0, 0)),
         ] {
             let text = write_successes(5) + &format!(r#"{{"start_ms":6011,{fields}}}"#);
@@ -135,6 +147,12 @@ mod tests {
             count(&text.replace("status", "reply.rc"), &config),
             (5, 0, 1)
         );
+    }
+
+    #[test]
+    fn a_line_that_cannot_be_read_can_be_an_event() {
+        let text = write_successes(200) + "ERROR: status=500";
+        assert_eq!(count(&text, &TraceConfig::default()), (200, 0, 1));
     }
 
     #[test]

@@ -15,9 +15,6 @@ use crate::log::values::parse_status;
 /// Only this many of the most reliable names of a duration, and of a status, are tried. That bounds the work.
 const MAX_CANDIDATES: usize = 20;
 
-/// This share of the successes may differ from the others in whether they have a path. So few lines hardly change a result.
-const MAX_ODD_SHARE: f64 = 0.01;
-
 /// Removes the lines of other events from `sample`, so that they supply no field.
 ///
 /// In the log of an application, a request is a line with the duration and the status that share the most lines. That
@@ -92,65 +89,46 @@ pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &Trac
     }
 }
 
-/// Empties each field for a path that some successes of an application lack, because it describes something else.
-///
-/// Fails if no such field remains. The lines with a status and a duration are then of two kinds, such as requests and
-/// outgoing calls, and nothing shows which of them are the requests.
-pub fn keep_common_paths(sample: &mut Sample<'_>, choice: &Choice) -> Result<(), UserError> {
-    let is_application = sample.syntax.has_events() && choice.program.is_none();
-    let Some(status) = choice.fields[Part::Status]
-        .as_ref()
-        .filter(|_| is_application)
-    else {
+/// Fails if the lines of `sample` have their path in one of two fields, and never in both. Such lines are of two kinds,
+/// typically requests and outgoing calls, and nothing shows which of them are the requests.
+pub fn refuse_two_kinds(sample: &Sample<'_>) -> Result<(), UserError> {
+    let mut paths = Vec::new();
+    for (index, meaning) in find_named_columns(sample) {
+        let column = &sample.columns[index];
+        if meaning.part == Part::Path && matches!(column.place, Place::Key(_) | Place::Pair(_)) {
+            paths.push(column);
+        }
+    }
+    let Some((best, others)) = paths.split_first() else {
         return Ok(());
     };
-    let mut successes = sample.column(status).cells.clone();
-    successes.retain(|_, status| is_2xx(status));
-    let max_odd = (MAX_ODD_SHARE * successes.len() as f64) as usize;
 
-    let mut has_common_path = false;
-    let mut refusal = None;
-    for (index, meaning) in find_named_columns(sample) {
-        let column = &mut sample.columns[index];
-        if meaning.part != Part::Path || !matches!(column.place, Place::Key(_) | Place::Pair(_)) {
-            continue;
-        }
+    // Two optional fields can exclude each other too, but most lines have neither.
+    let is_other_kind = |other: &&&Column| {
+        let mut lines = other.cells.keys();
+        !lines.any(|line| best.cells.contains_key(line))
+            && 2 * (best.cells.len() + other.cells.len()) > sample.records().len()
+    };
+    let Some(other) = others.iter().find(is_other_kind) else {
+        return Ok(());
+    };
 
-        let (with, without): (Vec<u64>, Vec<u64>) = successes
-            .keys()
-            .partition(|line| column.cells.contains_key(line));
-        if without.len() <= max_odd {
-            has_common_path = true;
-            continue;
-        }
-        if with.len() > max_odd {
-            refusal.get_or_insert_with(|| {
-                describe_two_kinds(sample.file, &column.name, with[0], without[0])
-            });
-        }
-        column.cells.clear();
-    }
-    refusal.filter(|_| !has_common_path).map_or(Ok(()), Err)
-}
-
-/// Creates the error for a `file` that has the field `path` in the line `with`, but not in the line `without`.
-fn describe_two_kinds(file: &str, path: &str, with: u64, without: u64) -> UserError {
-    let path = path.escape_debug();
-    let problem =
-        format!("this line has a status and a duration, but unlike line {with} no field `{path}`");
-    UserError::at(file, without as usize, problem)
-        .with_note("one of the two lines may describe an outgoing call, and not a request")
+    let [best_name, other_name] = [best, other].map(|column| column.name.escape_debug());
+    let problem = format!(
+        "this line has the field `{other_name}`, but other lines with a duration have `{best_name}`"
+    );
+    Err(sample
+        .error_at(other, problem)
+        .with_note("one of these kinds of line may describe outgoing calls, and not requests")
         .with_help("keep only the lines of requests, for example with grep")
-        .with_help("if both lines are requests, give them the same field for the path")
-}
-
-fn is_2xx(status: &str) -> bool {
-    matches!(parse_status(status), Some(200..300))
+        .with_help("if both kinds are requests, give the two fields the same name"))
 }
 
 /// Returns whether some value of `statuses` is a 2xx.
 pub fn has_2xx(statuses: &Column) -> bool {
-    statuses.values().any(is_2xx)
+    statuses
+        .values()
+        .any(|status| matches!(parse_status(status), Some(200..300)))
 }
 
 #[cfg(test)]
@@ -158,40 +136,31 @@ mod tests {
     use super::*;
     use crate::log::detect;
 
-    /// Returns the field of the paths in a log of 200 successes, of which `odd` have `odd_fields` instead of a `path`.
-    fn find_path(odd: usize, odd_fields: &str) -> Result<Option<String>, String> {
-        let mut log = String::new();
-        for number in 0..200 {
-            let fields = if number < odd {
-                odd_fields
-            } else {
-                r#","path":"/a""#
-            };
-            let start_ms = number * number;
-            log += &format!(r#"{{"start_ms":{start_ms},"status":200,"took_ms":5{fields}}}"#);
-            log += "\n";
-        }
-        let format =
-            detect(&log, &TraceConfig::default()).map_err(|error| error.message().to_owned())?;
-        Ok(format.fields[Part::Path].clone().map(|field| field.name))
-    }
-
     #[test]
-    fn all_but_one_in_100_successes_must_agree_on_the_field_of_the_path() {
-        let path = Ok(Some("path".to_owned()));
-        assert_eq!(find_path(2, ""), path);
-        assert_eq!(find_path(198, ""), Ok(None));
-        assert_eq!(find_path(100, r#","path":"/a","url":"http://b""#), path);
-
-        for (odd, fields, expected) in [
-            (3, "", "unlike line 4 no field `path`"),
-            (197, "", "unlike line 198 no field `path`"),
-            (100, r#","url":"http://b""#, "unlike line 1 no field `url`"),
+    fn a_log_is_refused_only_if_two_fields_for_the_path_divide_most_of_its_lines() {
+        for (fields_by_line, is_refused) in [
+            (["path", "path", "path", "url"], true),
+            (["path", "url", "url", ""], true),
+            (["path", "url", "", ""], false),
+            (["path", "path", "path", ""], false),
+            (["path", "path", "path", "path url"], false),
         ] {
-            let found = find_path(odd, fields);
-            assert!(
-                found.as_ref().is_err_and(|error| error.ends_with(expected)),
-                "{found:?}"
+            let mut log = String::new();
+            for (start_ms, fields) in [1, 7, 9, 30].into_iter().zip(fields_by_line) {
+                let mut line =
+                    serde_json::json!({ "start_ms": start_ms, "status": 200, "took_ms": 5 });
+                for field in fields.split_whitespace() {
+                    line[field] = "/a".into();
+                }
+                log = format!("{log}{line}\n");
+            }
+
+            let error = detect(&log, &TraceConfig::default()).err();
+            let is_expected = error.map(|error| error.message().contains("has the field `path`"));
+            assert_eq!(
+                is_expected,
+                is_refused.then_some(true),
+                "{fields_by_line:?}"
             );
         }
     }

@@ -64,7 +64,7 @@ fn choose_fields(
     };
     stated::assign(&mut choice, sample, config)?;
     events::keep_requests(sample, &mut choice, config);
-    events::keep_common_paths(sample, &choice)?;
+    events::refuse_two_kinds(sample)?;
     names::assign(&mut choice, sample, config)?;
     if sample.syntax.is_text() {
         unnamed::assign(&mut choice, sample, config)?;

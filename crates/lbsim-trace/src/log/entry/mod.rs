@@ -12,9 +12,7 @@ use super::bad_line::{BadLine, ParseError, ValueKind};
 use super::fields::Part;
 use super::format::LogFormat;
 use super::records::{self, Scratch, json};
-use super::values::{
-    self, NO_RESPONSE, is_placeholder, is_proxy_itself, is_server_error, last_attempt,
-};
+use super::values::{self, NO_RESPONSE, is_placeholder, is_proxy_itself, last_attempt};
 
 /// The status of a successful request whose line has no HTTP status.
 const STATUS_OK: u16 = 200;
@@ -212,13 +210,6 @@ impl<'a> Entry<'a> {
 
         // Some loggers give only errors a status.
         if lacks_duration.is_some() || (lacks_status.is_some() && !self.log.is_zero_success) {
-            return Ok(false);
-        }
-
-        // The failure of an outgoing call can have a duration too.
-        let lacks_path =
-            self.log.has_error_events && fields.has(Part::Path) && is_absent(Part::Path);
-        if lacks_path && is_server_error(self.text(Part::Status)) {
             return Ok(false);
         }
 

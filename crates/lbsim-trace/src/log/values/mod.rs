@@ -58,8 +58,3 @@ pub fn is_status(text: &str) -> bool {
         status => matches!(status, Some(100..600)),
     }
 }
-
-/// Returns whether `text` is a 5xx status.
-pub fn is_server_error(text: &str) -> bool {
-    matches!(parse_status(text), Some(500..600))
-}
