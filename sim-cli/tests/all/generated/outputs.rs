@@ -12,6 +12,9 @@ use sim_core::util::statistics::Interval;
 use super::case::{Case, Means, OracleResult, items, require, total};
 use crate::support::sandbox::{Row, collapse_whitespace};
 
+/// With fewer requests, a point counts as not settled.
+const MIN_REQUESTS_OF_P99: f64 = 1_000.0;
+
 /// Parts of the keys whose defaults the heading of a screen can state in words instead of as `key=value`.
 const HEADING_KEYS: [&str; 9] = [
     "outlier_detection.base_time",
@@ -230,8 +233,12 @@ fn check_verdict(row: &Row, point: &Value, outputs: &Outputs) -> OracleResult<()
         "missed ("
     };
     require!(outputs.is_shown(verdict), "`{verdict}` is not shown");
+    // Too few requests for the p99 give a mark only to a p99, which the screen need not show.
+    let successes = point["metrics"]["ok"]["mean"].as_f64().unwrap_or(0.0);
+    let runs = point["replications"].as_f64().expect("a number");
     require!(
         point["too_short"] == false
+            || successes * runs < MIN_REQUESTS_OF_P99
             || outputs.is_shown("? unclear verdict")
             || outputs.is_shown("~ not settled"),
         "short runs have no mark"
