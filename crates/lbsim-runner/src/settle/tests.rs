@@ -312,7 +312,7 @@ fn only_a_downtime_that_usual_bursts_could_explain_gets_a_baseline() {
     ] {
         let inputs = Inputs {
             scenario: format!(
-                "policy = 'random'\nheartbeat = 'off'\nbalancers.count = 1\nseed = 1\n{keys}\n\
+                "policy = 'random'\nheartbeat = 'off'\nbalancers.count = 1\nseed = 7\n{keys}\n\
                  duration = '200s'\nworkload.arrivals.poisson.rate = '85%'\nslo.p99 = '{p99}'\n\
                  servers = [{{ count = 8, concurrency = 4, service_time = '100ms' }}]\n\
                  faults = [{{ for = '30s', {fault} }}]"
