@@ -66,16 +66,15 @@ impl<E> Stages<'_, E> {
         Ok(())
     }
 
-    /// Repeats the runs of these points with a baseline, if their usual bursts may be the only cause of a miss.
+    /// Repeats the runs of these points with a baseline, if their usual bursts may be the only cause of a miss. The
+    /// budget does not apply, because the noisy fleets that have exhausted it are those with bursts.
     fn add_baselines(&mut self, indices: &[usize]) -> Result<(), E> {
         let mut wanted = Vec::new();
         for &index in indices {
             if let Some(point) = self.collect(index).filter(may_miss_by_usual_bursts) {
                 let mut settings = point.stage_settings();
                 settings.always_has_baseline = true;
-                if self.fits(index, settings, self.find_remaining_budget_ns(index)) {
-                    wanted.push((index, settings));
-                }
+                wanted.push((index, settings));
             }
         }
         self.run(wanted)?;

@@ -8,7 +8,7 @@
 //! | `precision.rs` | Adds longer runs or more runs until each result has settled. |
 //! | `confirmation.rs` | Gives a doubtful downtime its baseline, and tests a verdict with still longer or more runs, unless the SLO is missed already. |
 //!
-//! One budget of estimated work (`budget.rs`) bounds all later stages of a point. No decision reads a clock, so results
+//! One budget of estimated work (`budget.rs`) bounds the longer and the additional runs of a point. No decision reads a clock, so results
 //! are the same on any machine. A step that compares points waits until all of them have their runs, so a shard leaves it
 //! to the command that merges the shards.
 
