@@ -16,8 +16,8 @@ impl Point {
         matches!(&self.scenario.workload.arrivals, Arrivals::Trace(trace) if trace.scale_rate > MAX_TRAFFIC_FACTOR)
     }
 
-    /// Returns whether the error events of the log, if they are failed requests, would add clearly more traffic. They must
-    /// be a small share of the traffic, and an equally small share of the spare capacity.
+    /// Returns whether the error events of the log would add clearly more traffic if they were failed requests. Near
+    /// capacity, they are compared with the spare capacity instead of the traffic, because the latency depends on that.
     pub(super) fn may_lack_logged_traffic(&self) -> bool {
         let Some(log) = &self.study.trace_summary else {
             return false;

@@ -5,6 +5,7 @@
 
 use std::ops::RangeInclusive;
 
+use memchr::memchr_iter;
 use sim_core::util::time::Nanos;
 
 use super::fields::{Part, find_meaning, split_name};
@@ -32,21 +33,21 @@ impl ErrorEvent {
             return None;
         }
 
-        // A path is one word, and an escaped line break is not a part of the next word.
-        let is_separator = |c: char| !c.is_alphanumeric() && c != '/';
-        let words = record
-            .split("\\n")
-            .flat_map(|text| text.split(is_separator));
-        let mut previous = "";
-        for word in words.filter(|word| !word.is_empty()) {
+        // Most lines of an application can be events, and this search is much faster than splitting them into words.
+        for start in memchr_iter(b'5', record.as_bytes()) {
+            let (before, rest) = record.split_at(start);
+            if before.ends_with(is_in_word) {
+                continue;
+            }
+
+            let word = &rest[..rest.find(|c| !is_in_word(c)).unwrap_or(rest.len())];
             let is_error = word
                 .parse()
                 .is_ok_and(|status| SERVER_ERRORS.contains(&status));
-            if is_error && ends_name_of_status(log, previous) {
+            if is_error && ends_name_of_status(log, find_last_word(before)) {
                 let at_ns = parse_time(log, record, scratch);
                 return Some(Self { line, at_ns });
             }
-            previous = word;
         }
         None
     }
@@ -57,6 +58,22 @@ impl ErrorEvent {
             return true;
         };
         (from_ns..to_ns).contains(&at_ns.max(first_ns).abs_diff(first_ns))
+    }
+}
+
+/// A path such as `/status/500` is one word.
+fn is_in_word(c: char) -> bool {
+    c.is_alphanumeric() || c == '/'
+}
+
+/// Returns the last word of `text`, without the letter of an escape such as `\n` before it.
+fn find_last_word(text: &str) -> &str {
+    let text = text.trim_end_matches(|c| !is_in_word(c));
+    let (before, word) = text.split_at(text.trim_end_matches(is_in_word).len());
+    if before.ends_with('\\') {
+        word.get(1..).unwrap_or(word)
+    } else {
+        word
     }
 }
 
