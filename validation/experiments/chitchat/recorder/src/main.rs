@@ -154,7 +154,7 @@ fn send_updates(handle: &ChitchatHandle, members: u16, log: Log) {
     let chitchat = handle.chitchat();
     let mut timer = interval_at(Instant::now() + random_phase(), INTERVAL);
     tokio::spawn(async move {
-        for count in 1_usize.. {
+        for count in 1..=usize::MAX {
             timer.tick().await;
             log.lock().updates.entry(member).or_default().push(Update {
                 set_at: Instant::now(),
