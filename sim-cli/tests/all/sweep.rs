@@ -172,9 +172,9 @@ fn a_changed_sweep_reuses_existing_runs() {
     assert!(sandbox.results("out") == sandbox.results("new"));
 }
 
-/// The test restarts a finished shard, so that its memory is that of planning alone.
-#[test]
-fn a_shard_of_100_000_runs_needs_little_memory() {
+/// Returns the peak memory of a shard with 100 runs, in a sweep with 200 runs for each of that many `points`. It restarts
+/// the finished shard, so that the memory is that of planning alone.
+fn measure_shard_bytes(points: u32) -> Option<u64> {
     let load = |i| {
         format!(
             "{{ poisson = {{ rate = \"{}%\" }} }}",
@@ -184,18 +184,28 @@ fn a_shard_of_100_000_runs_needs_little_memory() {
     let sandbox = Sandbox::new(&format!(
         "name = \"large\"\nbase = \"base.toml\"\nreplications = 200\nset.duration = \"60ms\"\n\
          [axes]\n\"workload.arrivals\" = [{}]\n",
-        (0..500).map(load).collect::<Vec<_>>().join(", ")
+        (0..points).map(load).collect::<Vec<_>>().join(", ")
     ));
-    sandbox.shard("7/1000", "out");
-    let (_, stdout, _) = sandbox.lbsim("sweep sweep.toml --shard 7/1000 --out out --json");
+    let shard = format!("1/{}", 2 * points);
+    sandbox.shard(&shard, "out");
+    let (_, stdout, _) = sandbox.lbsim(&format!(
+        "sweep sweep.toml --shard {shard} --out out --json"
+    ));
     let summary: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
     assert_eq!(
         (&summary["runs"], &summary["reused"]),
         (&100.into(), &100.into()),
         "{summary}"
     );
-    let peak = summary["peak_memory_bytes"].as_u64();
-    assert!(peak.is_none_or(|bytes| bytes < 40_000_000), "{summary}");
+    summary["peak_memory_bytes"].as_u64()
+}
+
+/// A small sweep shows the memory of the program itself, which depends on how it was built.
+#[test]
+fn a_shard_of_100_000_runs_needs_little_memory() {
+    if let [Some(small), Some(large)] = [2, 500].map(measure_shard_bytes) {
+        assert!(large < small + 15_000_000, "{small} and {large} bytes");
+    }
 }
 
 /// The integers of TOML end at 2^63 - 1, but seeds do not.
