@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use serde::Deserialize;
-use sim_core::config::{CustomPolicy, Scenario};
+use sim_core::config::{CustomPolicy, FaultKind, Scenario};
 use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::path_covers;
 
@@ -51,6 +51,24 @@ pub(super) fn restore_release(
         rules.max_time_ns = rules.base_time_ns.saturating_mul(10);
     }
     scenario
+}
+
+/// Gives each pod without a `grace` the `preStop` sleep that equals its wait in 0.1.0, where it served requests until
+/// the load balancers knew of its shutdown. The ID of `scenario` must be computed before, because it has no such `grace`.
+pub(super) fn state_waits_of_pods(scenario: &mut Scenario) {
+    if !scenario.has_pods() {
+        return;
+    }
+
+    // A `grace` of 0 would be a kill.
+    let wait_ns = scenario.notification_delay_ns().filter(|ns| *ns > 0);
+    for fault in &mut scenario.faults {
+        if let FaultKind::Remove { grace_ns, .. } | FaultKind::Restart { grace_ns, .. } =
+            &mut fault.kind
+        {
+            *grace_ns = grace_ns.or(wait_ns);
+        }
+    }
 }
 
 /// Returns the scenario that edbda7801 has simulated for `point` of `sweep`, and removes the newer defaults from the
@@ -180,6 +198,24 @@ mod tests {
             (rules.consecutive_failures, rules.max_time_ns),
             (5, 10 * SECOND)
         );
+    }
+
+    #[test]
+    fn a_stored_pod_has_waited_for_the_discovery() {
+        for (policy, grace, expected_s) in [
+            ("kubernetes", "", Some(3)),
+            ("kubernetes", "grace = '0s'", Some(0)),
+            ("haproxy", "", None),
+        ] {
+            let mut scenario = restore(&format!(
+                "policy = '{policy}'\ndiscovery.delay = '3s'\nfaults = [{{ remove = {{ {grace} }} }}]"
+            ));
+            state_waits_of_pods(&mut scenario);
+            let FaultKind::Remove { grace_ns, .. } = scenario.faults[0].kind else {
+                panic!("another fault");
+            };
+            assert_eq!(grace_ns.map(|ns| ns / SECOND), expected_s, "{policy}");
+        }
     }
 
     #[test]

@@ -151,6 +151,7 @@ pub(super) fn reconstruct(
         if is_log_check && !index.ids.contains(&id) {
             continue;
         }
+        defaults::state_waits_of_pods(&mut scenario);
         id_by_planned_id.insert(&spec.id, id.clone());
         let spec = spec_by_id.entry(id.clone()).or_insert_with(|| RunSpec {
             id,
