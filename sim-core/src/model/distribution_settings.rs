@@ -379,6 +379,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_median_and_a_standard_deviation_give_the_moments_of_a_log_normal() {
+        let Moments { mean_ns, cv } = from_median(167e6, 5e6);
+        assert!((mean_ns - 167_074_767.0).abs() < 1.0, "{mean_ns}");
+        assert!((cv - 0.029_926_7).abs() < 1e-7, "{cv}");
+    }
+
+    #[test]
     fn quantiles_are_read_as_spreadsheets_and_r_write_them() {
         for text in [
             "probability,samples,value_ms\n0,\"1,200,000\",10\n1,\"1,300,000\",30\n",

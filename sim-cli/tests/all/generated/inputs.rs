@@ -70,15 +70,15 @@ pub fn point_equals_run(case: &mut Case) -> OracleResult<()> {
 fn check_run_is_in_sweep(run: &Value, sweep: &Value, compares_designs: bool) -> OracleResult<()> {
     let alone = Means::new(&run["points"][0]);
     // Beside points with an incident, a point without one gives the values of its whole run for each period.
-    let is_filled_in = |name: &String| {
-        let is_of_period = name.starts_with("during_") || name.starts_with("afterward_");
-        is_of_period && alone.known(name).is_none()
-    };
     let is_equal = |point: &Value| {
-        Means::new(point)
-            .differences(&alone)
-            .iter()
-            .all(is_filled_in)
+        let means = Means::new(point);
+        let is_filled_in = |name: &String| {
+            let of_whole_run = name
+                .trim_start_matches("during_")
+                .trim_start_matches("afterward_");
+            alone.known(name).is_none() && means.known(name) == alone.known(of_whole_run)
+        };
+        means.differences(&alone).iter().all(is_filled_in)
     };
     require!(
         items(&sweep["points"]).iter().any(is_equal),

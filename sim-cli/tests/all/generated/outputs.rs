@@ -192,6 +192,7 @@ pub fn outputs_agree(case: &mut Case) -> OracleResult<()> {
     );
     for (row, point) in rows.iter().zip(items(&json["points"])) {
         check_verdict(row, point, &outputs)?;
+        check_mark(point, items(&json["shown"]), &outputs)?;
         check_metrics_of_csv(row, point)?;
         let main_metric = json["shown"][0].as_str().expect("a metric");
         check_metric_is_shown(main_metric, point, &outputs)?;
@@ -233,19 +234,27 @@ fn check_verdict(row: &Row, point: &Value, outputs: &Outputs) -> OracleResult<()
         "missed ("
     };
     require!(outputs.is_shown(verdict), "`{verdict}` is not shown");
-    // Too few requests for the p99 give a mark only to a p99, which the screen need not show.
-    let successes = point["metrics"]["ok"]["mean"].as_f64().unwrap_or(0.0);
-    let runs = point["replications"].as_f64().expect("a number");
-    require!(
-        point["too_short"] == false
-            || successes * runs < MIN_REQUESTS_OF_P99
-            || outputs.is_shown("? unclear verdict")
-            || outputs.is_shown("~ not settled"),
-        "short runs have no mark"
-    );
     require!(
         row["verdict"] != "backlogged" || outputs.is_shown("queues keep growing"),
         "growing queues have no status"
+    );
+    Ok(())
+}
+
+/// Checks that a point whose runs are too short has a mark. Too few requests give a mark only to a p99, which need not be
+/// one of the `shown` metrics.
+fn check_mark(point: &Value, shown: &[Value], outputs: &Outputs) -> OracleResult<()> {
+    let successes = point["metrics"]["ok"]["mean"].as_f64().unwrap_or(0.0);
+    let runs = point["replications"].as_f64().expect("a number");
+    let mut names = shown.iter().filter_map(Value::as_str);
+    let has_hidden_mark =
+        successes * runs < MIN_REQUESTS_OF_P99 && !names.any(|name| name.ends_with("_p99"));
+    require!(
+        point["too_short"] == false
+            || has_hidden_mark
+            || outputs.is_shown("? unclear verdict")
+            || outputs.is_shown("~ not settled"),
+        "short runs have no mark"
     );
     Ok(())
 }
