@@ -62,6 +62,7 @@ pub fn choose(
         None => ask_for_format(UserError::new(
             "no field with the time of a request was found",
         ))
+        .with_note("a line of text counts only if it also has a status, as in ` status=200 ` or `\"GET /\" 200`")
         .with_help(format!(
             "in a table, name the column: --set {TRACE_KEY}.time=FIELD"
         )),
