@@ -67,7 +67,7 @@ impl<E> Stages<'_, E> {
     }
 
     /// Repeats the runs of these points with a baseline, if their usual bursts may be the only cause of a miss. The
-    /// budget does not apply, because the noisy fleets that have exhausted it are those with bursts.
+    /// budget does not apply, because bursts make the results noisy, and so have often used it up already.
     fn add_baselines(&mut self, indices: &[usize]) -> Result<(), E> {
         let mut wanted = Vec::new();
         for &index in indices {
@@ -196,8 +196,8 @@ fn list_final_failures(point: &Point) -> Vec<Limit> {
     checks.filter(is_final).map(|(limit, _)| limit).collect()
 }
 
-/// Returns whether `point` fails only its limit on the downtime, has no baseline, and also has bad requests before or
-/// after its incident. A burst of such requests would count as downtime although the faults have not caused it.
+/// Returns whether `point` fails only its limit on the downtime and has no baseline, although requests also fail or are
+/// too slow before or after its incident. A burst of such requests would count as downtime although the faults have not caused it.
 fn may_miss_by_usual_bursts(point: &Point) -> bool {
     let incidents = point
         .run_metrics()
