@@ -393,7 +393,7 @@ fn write_log_with_events(events: usize) -> Sandbox {
 
 #[test]
 fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
-    let doubt = "incomplete 5xx lines";
+    let doubt = "ambiguous lines in the log";
     for (events, options, expected, reason) in [
         (100, "--slo errors=7.1%", 0, "met"),
         (100, "--slo errors=6.9%", 1, doubt),
@@ -413,5 +413,37 @@ fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
         assert_eq!(screen.contains(doubt), reason == doubt, "{screen}");
         let lines = format!("{events} incomplete lines with a 5xx status (first: line 2)");
         assert_contains(&screen, &[reason, &lines]);
+    }
+}
+
+#[test]
+fn outgoing_calls_without_a_path_decide_no_verdict() {
+    let doubt = "unclear (ambiguous lines in the log)";
+    // The log has 2,000 requests, of which 40 have status 500.
+    for (calls, status, limit, code, expected) in [
+        (2_000, 200, "1.5%", 2, "a.csv:2001"),
+        (200, 200, "1.9%", 1, doubt),
+        (200, 200, "1.8%", 1, "missed (error rate of the log)"),
+        (200, 200, "2.1%", 0, "error rate 1.8% to 2%"),
+        (40, 500, "2.1%", 1, doubt),
+        (
+            40,
+            500,
+            "4%",
+            0,
+            "40 lines without a path (first: line 2001)",
+        ),
+    ] {
+        let sandbox = write_log_with_events(0);
+        let mut log = sandbox.read("a.csv");
+        for number in 0..calls {
+            let call = format!(r#""status":{status},"client":"billing","took_ms":2"#);
+            writeln!(log, r#"{{"start_ms":{},{call}}}"#, 50 * number + 9).expect("memory");
+        }
+        sandbox.write("a.csv", &log);
+
+        let (actual, screen) = gate(&sandbox, &format!("--servers 2 --slo errors={limit}"));
+        assert_eq!(actual, code, "{screen}");
+        assert_contains(&screen, &[expected]);
     }
 }

@@ -62,6 +62,10 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         Distrust::StreamedResponses => {
             "the logged times end before the responses do. Set `workload.arrivals.trace.service_time`"
         }
+        Distrust::AmbiguousLines => {
+            "the row `Log` points to lines whose meaning is unknown. Remove them if they describe an outgoing call or \
+            repeat a request. Otherwise, give all requests the same fields for the status, the duration and the path"
+        }
         Distrust::TooFewWorkers => {
             "the log contradicts `workload.arrivals.trace.workers`. Raise or remove that key"
         }
@@ -97,10 +101,6 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         }
         Distrust::OverloadedBaseline => {
             "the queues already grow before the fault. Add servers, or lower `--rate`"
-        }
-        Distrust::ErrorEvents => {
-            "the incomplete lines with a 5xx status could be failed requests. If they repeat a logged request or describe \
-            an outgoing call, remove them. Otherwise, give them the status and duration fields of the other requests"
         }
         Distrust::TooShort => "the runs are too short. Set a longer `--duration`",
         Distrust::FewRequests => {

@@ -1,5 +1,7 @@
 //! The reasons not to rely on a point's results. A point with such a reason meets neither its SLO nor its `[expect]`.
 
+use std::slice;
+
 use lbsim_trace::ContendedRoute;
 use sim_core::config::Scenario;
 use sim_core::metrics::{Metric, MetricId};
@@ -26,6 +28,9 @@ pub enum Distrust {
     SeveralBackends,
     /// The logged service times end long before the responses do.
     StreamedResponses,
+    /// The verdict depends on whether the [error events](lbsim_trace::ErrorEvents) and the
+    /// [odd lines](lbsim_trace::OddLines) of the log are requests.
+    AmbiguousLines,
     /// See [`Point::has_too_few_logged_workers`].
     TooFewWorkers,
     /// See [`Point::find_assumed_workers`].
@@ -45,8 +50,6 @@ pub enum Distrust {
     EqualTimeouts,
     /// See [`Point::is_overloaded_by_setup`].
     OverloadedBaseline,
-    /// If the [error events](lbsim_trace::ErrorEvents) of the log are failed requests, they break a limit or add much traffic.
-    ErrorEvents,
     /// A limit is on a percentile for which the runs have too few requests.
     FewRequests,
     /// The runs are [too short](Point::too_short) for a latency in `[expect]`. An SLO has its limit on the queues for that.
@@ -60,6 +63,7 @@ impl Distrust {
             Self::QueueInLog => "queueing in the log",
             Self::SeveralBackends => "several backends",
             Self::StreamedResponses => "streamed responses",
+            Self::AmbiguousLines => "ambiguous lines in the log",
             Self::TooFewWorkers => "too few logged workers",
             Self::AssumedWorkers => "assumed workers",
             Self::UnconfirmedWorkers => "more workers than the log",
@@ -71,7 +75,6 @@ impl Distrust {
             Self::UnusedTarget => "fault on unused servers",
             Self::EqualTimeouts => "equal timeouts",
             Self::OverloadedBaseline => "overloaded before the fault",
-            Self::ErrorEvents => "incomplete 5xx lines",
             Self::FewRequests => "too few requests",
             Self::TooShort => "runs too short",
         }
@@ -103,13 +106,7 @@ pub fn find_equal_timeouts(scenario: &Scenario) -> [bool; 2] {
 impl Point {
     /// Lists the reasons not to rely on a verdict on the SLO, in the order in which the user should address them.
     pub fn list_distrust(&self) -> Vec<Distrust> {
-        let mut found = self.list_distrust_of_all_values();
-        let mut stated = self.study.slo.bounds().iter();
-        if stated.any(|bound| self.depends_on_error_events(bound))
-            && !found.contains(&Distrust::ErrorEvents)
-        {
-            found.push(Distrust::ErrorEvents);
-        }
+        let mut found = self.list_distrust_of_values(self.study.slo.bounds());
         found.extend(
             self.limits_too_few_requests()
                 .then_some(Distrust::FewRequests),
@@ -120,10 +117,8 @@ impl Point {
     /// Returns the first reason not to rely on the value over the whole run that `bound` limits.
     pub fn find_distrust_of(&self, bound: &Expectation) -> Option<Distrust> {
         let metric = bound.metric;
-        if let Some(distrust) = self.list_distrust_of_all_values().first() {
+        if let Some(distrust) = self.list_distrust_of_values(slice::from_ref(bound)).first() {
             Some(*distrust)
-        } else if self.depends_on_error_events(bound) {
-            Some(Distrust::ErrorEvents)
         } else if self.cannot_limit(metric) {
             Some(Distrust::FewRequests)
         } else {
@@ -131,7 +126,8 @@ impl Point {
         }
     }
 
-    fn list_distrust_of_all_values(&self) -> Vec<Distrust> {
+    /// Lists the reasons not to rely on the values that `bounds` limit, however many requests the runs have.
+    fn list_distrust_of_values(&self, bounds: &[Expectation]) -> Vec<Distrust> {
         let mut found = Vec::new();
         let mut add_if = |applies: bool, distrust| found.extend(applies.then_some(distrust));
 
@@ -140,7 +136,11 @@ impl Point {
             add_if(log.several_backends.is_some(), Distrust::SeveralBackends);
             add_if(log.long_responses.is_some(), Distrust::StreamedResponses);
         }
-        add_if(self.may_lack_logged_traffic(), Distrust::ErrorEvents);
+        let is_ambiguous = |bound| self.depends_on_ambiguous_lines(bound);
+        add_if(
+            self.may_lack_logged_traffic() || bounds.iter().any(is_ambiguous),
+            Distrust::AmbiguousLines,
+        );
         add_if(self.has_too_few_logged_workers(), Distrust::TooFewWorkers);
         add_if(
             self.find_assumed_workers().is_some(),

@@ -16,7 +16,7 @@ use super::values::parse_stamp;
 /// The standard 5xx statuses of HTTP. A higher number is more often another code, such as SMTP's 550.
 const SERVER_ERRORS: RangeInclusive<u16> = 500..=511;
 
-/// A line with a 5xx status that is not read as a request.
+/// A line with a 5xx status that is not read as a failed request.
 #[derive(Clone, Copy)]
 pub struct ErrorEvent {
     /// The number of the line, counted from 1.
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_with_a_5xx_is_a_request_only_if_it_has_all_fields() {
+    fn a_line_with_a_5xx_is_a_request_only_if_it_has_the_status_and_the_duration() {
         for (fields, expected) in [
             (r#""status":500,"path":"/a","took_ms":9"#, (6, 1, 0)),
             (r#""status":500,"path":"/a","took_ms":null"#, (6, 1, 0)),
@@ -129,7 +129,6 @@ mod tests {
             (r#""status":500,"msg":"unhandled""#, (5, 0, 1)),
             (r#""status_code":"500","took_ms":9"#, (5, 0, 1)),
             (r#""err":{"statusCode":500},"status":500"#, (5, 0, 1)),
-            (r#""status":500,"took_ms":9"#, (6, 1, 0)),
             (r#""errorCode":511"#, (5, 0, 1)),
             (r#""msg":"boom\nstatus: 500""#, (5, 0, 1)),
             (r#""path":"/status/500""#, (5, 0, 0)),
@@ -170,6 +169,14 @@ mod tests {
     fn a_line_that_cannot_be_read_can_be_an_event() {
         let text = write_successes(200) + "ERROR: status=500";
         assert_eq!(count(&text, &TraceConfig::default()), (200, 0, 1));
+    }
+
+    #[test]
+    fn a_request_is_an_event_too_if_only_its_message_has_the_status() {
+        let text = write_successes(5) + r#"{"start_ms":6011,"status":500,"path":"/a","took_ms":9}"#;
+        let in_message = text.replace(r#""status":"#, r#""msg":"status="#);
+        let in_message = in_message.replace(r#","path""#, r#"","path""#);
+        assert_eq!(count(&in_message, &TraceConfig::default()), (6, 0, 1));
     }
 
     #[test]

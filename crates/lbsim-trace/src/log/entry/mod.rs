@@ -11,7 +11,7 @@ use sim_core::util::time::Nanos;
 use super::bad_line::{BadLine, ParseError, ValueKind};
 use super::fields::Part;
 use super::format::LogFormat;
-use super::records::{self, Scratch, json};
+use super::records::{self, Place, Scratch, json};
 use super::values::{self, NO_RESPONSE, is_placeholder, is_proxy_itself, last_attempt};
 
 /// The status of a successful request whose line has no HTTP status.
@@ -120,6 +120,13 @@ impl<'a> Entry<'a> {
                 .find(" /")
                 .map_or(target, |space| &target[space + 1..]),
         }
+    }
+
+    /// Returns whether the line lacks the named field in which other lines have their path. An empty value is not missing.
+    pub fn lacks_path(&self) -> bool {
+        let field = self.log.fields[Part::Path].as_ref();
+        self.cells[Part::Path as usize].is_none()
+            && field.is_some_and(|field| matches!(field.place, Place::Key(_) | Place::Pair(_)))
     }
 
     /// Returns whether the request got a complete response other than a 429 or a 5xx. The duration of any
