@@ -9,7 +9,6 @@ use sim_core::util::time::Nanos;
 use super::backends::SeveralBackends;
 use super::fleet::{FleetMeter, LoggedFleet, Speeds};
 use super::log::{Layout, LogFormat};
-use super::odd_lines::{OddLineMeter, OddLines};
 use super::order::Scan;
 use super::pass::{Batch, Pass};
 use super::peaks::{Peaks, RequestsPerSecond};
@@ -57,9 +56,6 @@ pub struct Summary {
     /// Present if lines have a 5xx status, but lack a field of the requests.
     #[serde(default)]
     pub error_events: Option<ErrorEvents>,
-    /// Present if only some of the `requests` have the field of the path.
-    #[serde(default)]
-    pub odd_lines: Option<OddLines>,
     /// The lines that were read and skipped, also outside the window.
     pub skipped: SkippedLines,
     /// Present if the detected service times end with the response headers, and the responses last much longer.
@@ -119,9 +115,23 @@ impl Summary {
         self.fleet.latency.is_some() || self.fleet.servers.is_some() || self.layout.status.is_some()
     }
 
-    /// Returns the lowest and the highest share of the requests that can have status 500, in the class with this index or
-    /// else in all of them. They differ if there are [`OddLines`]. The highest also counts that many `other_errors`.
-    pub fn find_error_rates(&self, class: Option<usize>, other_errors: u64) -> [f64; 2] {
+    /// Returns the share of the requests with status 500, in the class with this index or else in all of them.
+    pub fn find_error_rate(&self, class: Option<usize>) -> f64 {
+        self.find_error_rate_with(0, class)
+    }
+
+    /// Returns an upper bound of [`Self::find_error_rate`], in case each of the `error_events` is another failure of
+    /// that class.
+    pub fn find_max_error_rate(&self, class: Option<usize>) -> f64 {
+        self.find_error_rate_with(self.count_error_events(), class)
+    }
+
+    /// Returns the number of the [`ErrorEvents`].
+    pub fn count_error_events(&self) -> u64 {
+        self.error_events.map_or(0, |events| events.count)
+    }
+
+    fn find_error_rate_with(&self, other_errors: u64, class: Option<usize>) -> f64 {
         let (errors, requests) = match class {
             Some(index) => self
                 .classes
@@ -132,23 +142,7 @@ impl Summary {
                 self.requests,
             ),
         };
-        // The user has declared the lines of a class with a path to be requests.
-        let has_path = class.is_some_and(|index| index + 1 < self.classes.len());
-        let odd = self.odd_lines.filter(|_| !has_path).unwrap_or_default();
-        let odd_errors = odd.internal_errors.min(errors);
-
-        let divide = |errors: u64, omitted: u64| {
-            (errors as f64 / requests.saturating_sub(omitted).max(1) as f64).min(1.0)
-        };
-        [
-            divide(errors - odd_errors, odd_errors),
-            divide(errors + other_errors, odd.count - odd.internal_errors),
-        ]
-    }
-
-    /// Returns the number of the [`ErrorEvents`].
-    pub fn count_error_events(&self) -> u64 {
-        self.error_events.map_or(0, |events| events.count)
+        (errors + other_errors).min(requests) as f64 / requests.max(1) as f64
     }
 
     /// Summarizes the window of `file`. Parses the requests only if its `scan` has not kept them.
@@ -157,7 +151,6 @@ impl Summary {
         let log = &*scan.log;
         let mut pass = Pass::new(file, scan)?;
         let (mut totals, meter) = measure_pass(&mut pass, log, config, &scan.skipped)?;
-        let odd_lines = totals.odd_lines.read(log, &config.file)?;
         for (index, class) in totals.classes.iter_mut().enumerate() {
             class.mean_service_ns = meter.find_mean_service_ns(index..index + 1);
         }
@@ -209,7 +202,6 @@ impl Summary {
                 count: 1 + error_events.count() as u64,
                 first_line: first.line,
             }),
-            odd_lines,
             skipped: skipped.clone(),
             long_responses,
             several_backends,
@@ -254,7 +246,6 @@ struct PassTotals {
     first_arrivals_ns: Vec<Nanos>,
     per_second: RequestsPerSecond,
     classes: Vec<LoggedClass>,
-    odd_lines: OddLineMeter,
 }
 
 impl PassTotals {
@@ -265,7 +256,6 @@ impl PassTotals {
             let class = &mut self.classes[usize::from(request.class)];
             class.requests += 1;
             class.internal_errors += u64::from(request.is_internal_error);
-            self.odd_lines.add(request);
 
             let at_ns = offset_ns(request, batch.first_ns, config);
             self.requests += 1;

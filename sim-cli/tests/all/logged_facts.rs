@@ -393,7 +393,7 @@ fn write_log_with_events(events: usize) -> Sandbox {
 
 #[test]
 fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
-    let doubt = "ambiguous lines in the log";
+    let doubt = "incomplete 5xx lines";
     for (events, options, expected, reason) in [
         (100, "--slo errors=7.1%", 0, "met"),
         (100, "--slo errors=6.9%", 1, doubt),
@@ -418,21 +418,13 @@ fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
 
 #[test]
 fn outgoing_calls_without_a_path_decide_no_verdict() {
-    let doubt = "unclear (ambiguous lines in the log)";
     // The log has 2,000 requests, of which 40 have status 500.
     for (calls, status, limit, code, expected) in [
-        (2_000, 200, "1.5%", 2, "a.csv:2001"),
-        (200, 200, "1.9%", 1, doubt),
-        (200, 200, "1.8%", 1, "missed (error rate of the log)"),
-        (200, 200, "2.1%", 0, "error rate 1.8% to 2%"),
-        (40, 500, "2.1%", 1, doubt),
-        (
-            40,
-            500,
-            "4%",
-            0,
-            "40 lines without a path (first: line 2001)",
-        ),
+        (2_000, 200, "1.5%", 2, "the line lacks the field `path`"),
+        (40, 500, "2.1%", 2, "the line lacks the field `path`"),
+        (20, 200, "1.99%", 1, "missed (error rate of the log)"),
+        (20, 500, "2.9%", 1, "unclear (incomplete 5xx lines)"),
+        (20, 500, "3.1%", 0, "error rate 2% (status 500)"),
     ] {
         let sandbox = write_log_with_events(0);
         let mut log = sandbox.read("a.csv");

@@ -62,9 +62,9 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         Distrust::StreamedResponses => {
             "the logged times end before the responses do. Set `workload.arrivals.trace.service_time`"
         }
-        Distrust::AmbiguousLines => {
-            "the row `Log` points to lines whose meaning is unknown. Remove them if they describe an outgoing call or \
-            repeat a request. Otherwise, give all requests the same fields for the status, the duration and the path"
+        Distrust::ErrorEvents => {
+            "the incomplete lines with a 5xx status could be failed requests. If they repeat a logged request or describe \
+            an outgoing call, remove them. Otherwise, give all requests the same fields for their status, duration and path"
         }
         Distrust::TooFewWorkers => {
             "the log contradicts `workload.arrivals.trace.workers`. Raise or remove that key"

@@ -28,9 +28,8 @@ pub enum Distrust {
     SeveralBackends,
     /// The logged service times end long before the responses do.
     StreamedResponses,
-    /// The verdict depends on whether the [error events](lbsim_trace::ErrorEvents) and the
-    /// [odd lines](lbsim_trace::OddLines) of the log are requests.
-    AmbiguousLines,
+    /// The verdict depends on whether the [error events](lbsim_trace::ErrorEvents) of the log are failed requests.
+    ErrorEvents,
     /// See [`Point::has_too_few_logged_workers`].
     TooFewWorkers,
     /// See [`Point::find_assumed_workers`].
@@ -63,7 +62,7 @@ impl Distrust {
             Self::QueueInLog => "queueing in the log",
             Self::SeveralBackends => "several backends",
             Self::StreamedResponses => "streamed responses",
-            Self::AmbiguousLines => "ambiguous lines in the log",
+            Self::ErrorEvents => "incomplete 5xx lines",
             Self::TooFewWorkers => "too few logged workers",
             Self::AssumedWorkers => "assumed workers",
             Self::UnconfirmedWorkers => "more workers than the log",
@@ -136,10 +135,10 @@ impl Point {
             add_if(log.several_backends.is_some(), Distrust::SeveralBackends);
             add_if(log.long_responses.is_some(), Distrust::StreamedResponses);
         }
-        let is_ambiguous = |bound| self.depends_on_ambiguous_lines(bound);
+        let is_ambiguous = |bound| self.depends_on_error_events(bound);
         add_if(
             self.may_lack_logged_traffic() || bounds.iter().any(is_ambiguous),
-            Distrust::AmbiguousLines,
+            Distrust::ErrorEvents,
         );
         add_if(self.has_too_few_logged_workers(), Distrust::TooFewWorkers);
         add_if(

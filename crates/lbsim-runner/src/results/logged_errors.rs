@@ -1,6 +1,7 @@
 //! Adds the errors of the application in a replayed log to the simulated errors. A replay leaves them out, because no
 //! fleet would prevent them, but they count toward each limit that the user states.
 
+use lbsim_trace::Summary;
 use sim_core::metrics::MetricId;
 
 use super::Point;
@@ -15,17 +16,18 @@ impl Point {
         refuted.cloned().map(Limit::Bound).collect()
     }
 
-    /// Returns the lowest share of status 500 that the log can have, if these errors break `bound`.
+    /// Returns the share of status 500 in the log, if these errors break `bound`.
     pub fn find_refuting_error_rate(&self, bound: &Expectation) -> Option<f64> {
-        let [lowest, _] = self.find_logged_error_rates(bound)?;
-        self.is_broken_by(bound, lowest).then_some(lowest)
+        let (log, class) = self.find_logged_class(bound)?;
+        let logged = log.find_error_rate(class);
+        self.is_broken_by(bound, logged).then_some(logged)
     }
 
-    /// Returns whether it depends on the meaning of some lines whether the errors of the log break `bound`.
-    pub(super) fn depends_on_ambiguous_lines(&self, bound: &Expectation) -> bool {
-        let rates = self.find_logged_error_rates(bound);
-        rates.is_some_and(|[lowest, highest]| {
-            self.is_broken_by(bound, highest) && !self.is_broken_by(bound, lowest)
+    /// Returns whether the log breaks `bound` only if its [error events](Summary::error_events) are failed requests.
+    pub(super) fn depends_on_error_events(&self, bound: &Expectation) -> bool {
+        self.find_logged_class(bound).is_some_and(|(log, class)| {
+            self.is_broken_by(bound, log.find_max_error_rate(class))
+                && !self.is_broken_by(bound, log.find_error_rate(class))
         })
     }
 
@@ -70,13 +72,12 @@ impl Point {
         is_broken_alone || (accepts(simulated) && !accepts(combined))
     }
 
-    /// Returns the lowest and the highest error rate that the replayed log can have for the requests that `bound` limits.
-    /// Each error event of the log can be another failure of these requests.
-    fn find_logged_error_rates(&self, bound: &Expectation) -> Option<[f64; 2]> {
+    /// Returns the replayed log, and the index of its class that `bound` limits. That is `None` for all requests.
+    fn find_logged_class(&self, bound: &Expectation) -> Option<(&Summary, Option<usize>)> {
         let log = self.study.trace_summary.as_ref()?;
         let names = self.scenario.kind_names();
         let mut classes = names.filter(|_| self.scenario.has_kinds_by_path());
         let class = classes.position(|name| Some(name) == bound.metric.scope);
-        Some(log.find_error_rates(class, log.count_error_events()))
+        Some((log, class))
     }
 }

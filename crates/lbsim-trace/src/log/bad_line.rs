@@ -48,6 +48,11 @@ pub enum BadLine {
         /// The name of the field.
         field: String,
     },
+    /// A line of an application's log lacks the field in which other requests have their path. It may be an outgoing call.
+    MissingPath {
+        /// The name of the field.
+        field: String,
+    },
     /// The line ends before the last field that is needed.
     TooFewFields {
         /// The number of fields in the line.
@@ -108,6 +113,10 @@ impl fmt::Display for BadLine {
             Self::MissingField { field } => {
                 let field = field.escape_debug();
                 write!(f, "the line does not match the format at the field `{field}`")
+            }
+            Self::MissingPath { field } => {
+                let field = field.escape_debug();
+                write!(f, "the line lacks the field `{field}`, which other lines with a duration have")
             }
             Self::TooFewFields { actual, expected } => {
                 write!(f, "the line has {actual} of {expected} fields")

@@ -27,7 +27,8 @@ pub struct ErrorEvent {
 
 impl ErrorEvent {
     /// Returns the event of the `record` in this `line`, if a 5xx follows any name of a status there. Events often have
-    /// other fields than requests do, or have the status only in their message.
+    /// other fields than requests do, or have the status only in their message. In a log without a field for the status,
+    /// a 5xx within a sentence needs no name.
     pub fn find(log: &LogFormat, line: u64, record: &str, scratch: &mut Scratch) -> Option<Self> {
         if !log.has_error_events {
             return None;
@@ -44,7 +45,11 @@ impl ErrorEvent {
             let is_error = word
                 .parse()
                 .is_ok_and(|status| SERVER_ERRORS.contains(&status));
-            if is_error && ends_name_of_status(log, find_last_word(before)) {
+            let may_be_status = || {
+                ends_name_of_status(log, find_last_word(before))
+                    || !log.fields.has(Part::Status) && ends_within_sentence(before)
+            };
+            if is_error && may_be_status() {
                 let at_ns = parse_time(log, record, scratch);
                 return Some(Self { line, at_ns });
             }
@@ -64,6 +69,11 @@ impl ErrorEvent {
 /// A path such as `/status/500` is one word.
 fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || c == '/'
+}
+
+/// Returns whether a number after `text` is a word of a message, as in `Completed 500`, and not the value of a field.
+fn ends_within_sentence(text: &str) -> bool {
+    text.ends_with(' ') && !text.trim_end().ends_with([':', ','])
 }
 
 /// Returns the last word of `text`, without the letter of an escape such as `\n` before it.
@@ -121,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_with_a_5xx_is_a_request_only_if_it_has_the_status_and_the_duration() {
+    fn a_line_with_a_5xx_is_a_request_only_if_it_has_all_fields() {
         for (fields, expected) in [
             (r#""status":500,"path":"/a","took_ms":9"#, (6, 1, 0)),
             (r#""status":500,"path":"/a","took_ms":null"#, (6, 1, 0)),
@@ -173,10 +183,16 @@ mod tests {
 
     #[test]
     fn a_request_is_an_event_too_if_only_its_message_has_the_status() {
-        let text = write_successes(5) + r#"{"start_ms":6011,"status":500,"path":"/a","took_ms":9}"#;
-        let in_message = text.replace(r#""status":"#, r#""msg":"status="#);
-        let in_message = in_message.replace(r#","path""#, r#"","path""#);
-        assert_eq!(count(&in_message, &TraceConfig::default()), (6, 0, 1));
+        let successes = write_successes(5).replace(r#""status":200,"#, "");
+        for (fields, events) in [
+            (r#""msg":"status=500""#, 1),
+            (r#""msg":"GET /a -> 500 in 9 ms""#, 1),
+            (r#""bytes": 500"#, 0),
+        ] {
+            let line = format!(r#"{{"start_ms":6011,"path":"/a","took_ms":9,{fields}}}"#);
+            let counts = count(&format!("{successes}{line}"), &TraceConfig::default());
+            assert_eq!(counts, (6, 0, events), "{fields}");
+        }
     }
 
     #[test]

@@ -62,7 +62,6 @@ impl Series {
             speeds: Speeds::default(),
             classes: vec![LoggedClass::default(); config.layout.class_paths.len()],
             error_events: None,
-            odd_lines: None,
             skipped: SkippedLines::default(),
             long_responses: None,
             several_backends: None,

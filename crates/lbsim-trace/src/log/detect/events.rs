@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use sim_core::UserError;
 use sim_core::config::{TraceConfig, TraceField};
 
 use super::choice::Choice;
 use super::names::find_named_columns;
 use super::sample::{Column, Sample};
 use crate::log::fields::Part;
-use crate::log::records::Place;
 use crate::log::values::parse_status;
 
 /// Only this many of the most reliable names of a duration, and of a status, are tried. That bounds the work.
@@ -89,87 +87,9 @@ pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &Trac
     }
 }
 
-/// Fails if the lines of `sample` without the field of the path have their own field: another path, or a field that most
-/// lines have. The lines are then of two kinds, typically requests and outgoing calls. A request can make many calls, so
-/// even a rare kind can be the requests.
-pub fn refuse_two_kinds(sample: &Sample<'_>) -> Result<(), UserError> {
-    let is_named = |column: &&Column| matches!(column.place, Place::Key(_) | Place::Pair(_));
-    let mut paths = Vec::new();
-    for (index, meaning) in find_named_columns(sample) {
-        let column = &sample.columns[index];
-        if meaning.part == Part::Path && is_named(&column) {
-            paths.push(column);
-        }
-    }
-    let Some(best) = paths.first() else {
-        return Ok(());
-    };
-
-    // Two optional fields can exclude each other too, but most lines have neither.
-    let is_other_kind = |other: &&Column| {
-        let is_path = paths.iter().any(|path| path.place == other.place);
-        let covered = other.cells.len() + if is_path { best.cells.len() } else { 0 };
-        let mut lines = other.cells.keys();
-        2 * covered > sample.records().len() && !lines.any(|line| best.cells.contains_key(line))
-    };
-    let Some(other) = sample.columns.iter().filter(is_named).find(is_other_kind) else {
-        return Ok(());
-    };
-
-    let [best_name, other_name] = [*best, other].map(|column| column.name.escape_debug());
-    let problem = format!(
-        "this line has the field `{other_name}`, but other lines with a duration have `{best_name}`"
-    );
-    Err(sample
-        .error_at(other, problem)
-        .with_note("one of these kinds of line may describe outgoing calls, and not requests")
-        .with_help("keep only the lines of requests, for example with grep")
-        .with_help(format!(
-            "if both kinds are requests, give each line the field `{best_name}`"
-        )))
-}
-
 /// Returns whether some value of `statuses` is a 2xx.
 pub fn has_2xx(statuses: &Column) -> bool {
     statuses
         .values()
         .any(|status| matches!(parse_status(status), Some(200..300)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::log::detect;
-
-    #[test]
-    fn a_log_is_refused_if_the_path_excludes_another_path_or_a_common_field() {
-        for (fields_by_line, is_refused) in [
-            (["path", "path", "path", "url"], true),
-            (["path", "url", "url", ""], true),
-            (["path", "peer", "peer", "peer"], true),
-            (["path", "peer", "peer", ""], false),
-            (["path peer", "peer", "peer", "peer"], false),
-            (["path", "url", "", ""], false),
-            (["path", "path", "path", ""], false),
-            (["path", "path", "path", "path url"], false),
-        ] {
-            let mut log = String::new();
-            for (start_ms, fields) in [1, 7, 9, 30].into_iter().zip(fields_by_line) {
-                let mut line =
-                    serde_json::json!({ "start_ms": start_ms, "status": 200, "took_ms": 5 });
-                for field in fields.split_whitespace() {
-                    line[field] = "/a".into();
-                }
-                log = format!("{log}{line}\n");
-            }
-
-            let error = detect(&log, &TraceConfig::default()).err();
-            let is_expected = error.map(|error| error.message().contains("but other lines"));
-            assert_eq!(
-                is_expected,
-                is_refused.then_some(true),
-                "{fields_by_line:?}"
-            );
-        }
-    }
 }

@@ -8,6 +8,7 @@ mod commas;
 mod events;
 mod k6;
 mod names;
+mod paths;
 mod refusals;
 mod sample;
 mod series;
@@ -64,7 +65,7 @@ fn choose_fields(
     };
     stated::assign(&mut choice, sample, config)?;
     events::keep_requests(sample, &mut choice, config);
-    events::refuse_two_kinds(sample)?;
+    paths::keep_one_kind(sample, &mut choice, config)?;
     names::assign(&mut choice, sample, config)?;
     if sample.syntax.is_text() {
         unnamed::assign(&mut choice, sample, config)?;

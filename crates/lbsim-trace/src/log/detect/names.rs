@@ -64,9 +64,13 @@ pub fn find_named_columns(sample: &Sample<'_>) -> Vec<Named> {
     let columns = &sample.columns;
     let mut named = Vec::new();
     for (index, column) in columns.iter().enumerate() {
-        let Some(meaning) = find_meaning(&column.name) else {
+        let Some(mut meaning) = find_meaning(&column.name) else {
             continue;
         };
+        // A `target` names a server, but OpenTelemetry's is the path.
+        if column.name.ends_with("target") && column.holds_for_most(|it| it.starts_with('/')) {
+            meaning.part = Part::Path;
+        }
         // A text log has a date, so `time=0.031` is a duration there.
         let is_false_time = meaning.part == Part::Time
             && sample.syntax.is_text()

@@ -59,10 +59,10 @@ pub fn choose(
 
     Err(match &config.time {
         Some(name) => no_such_field(name, "time"),
-        None => ask_for_format(UserError::new(
-            "no field with the time of a request was found",
-        ))
-        .with_note("a line of text counts only if it also has a status, as in ` status=200 ` or `\"GET /\" 200`")
+        None => ask_for_format(
+            UserError::new("no field with the time of a request was found")
+                .with_note("in a text log, a request also needs a status after its request line, or a word such as `status=200`"),
+        )
         .with_help(format!(
             "in a table, name the column: --set {TRACE_KEY}.time=FIELD"
         )),

@@ -31,8 +31,12 @@ pub fn classify(line: &str, reason: BadLine, program: &Program) -> Option<BadLin
     {
         return Some(BadLine::OtherFormat);
     }
-    // Such a line has all the fields of a request.
-    if matches!(reason, BadLine::InvalidValue { .. }) && !is_message(line) {
+    // Such a line has the status and the duration of a request.
+    if matches!(
+        reason,
+        BadLine::InvalidValue { .. } | BadLine::MissingPath { .. }
+    ) && !is_message(line)
+    {
         return Some(reason);
     }
 

@@ -11,7 +11,7 @@ use sim_core::util::time::Nanos;
 use super::bad_line::{BadLine, ParseError, ValueKind};
 use super::fields::Part;
 use super::format::LogFormat;
-use super::records::{self, Place, Scratch, json};
+use super::records::{self, Scratch, json};
 use super::values::{self, NO_RESPONSE, is_placeholder, is_proxy_itself, last_attempt};
 
 /// The status of a successful request whose line has no HTTP status.
@@ -122,13 +122,6 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Returns whether the line lacks the named field in which other lines have their path. An empty value is not missing.
-    pub fn lacks_path(&self) -> bool {
-        let field = self.log.fields[Part::Path].as_ref();
-        self.cells[Part::Path as usize].is_none()
-            && field.is_some_and(|field| matches!(field.place, Place::Key(_) | Place::Pair(_)))
-    }
-
     /// Returns whether the request got a complete response other than a 429 or a 5xx. The duration of any
     /// other request may only reflect a timeout or a rejection. NGINX logs 499 if the client disconnects.
     pub const fn is_success(&self) -> bool {
@@ -223,7 +216,21 @@ impl<'a> Entry<'a> {
         let parts = [Part::Status, Part::Latency, Part::Service];
         let has_field = parts.iter().any(|part| fields.has(*part));
         let has_value = parts.iter().any(|part| !self.text(*part).is_empty());
-        Ok(has_value || !has_field)
+        if has_field && !has_value {
+            return Ok(false);
+        }
+
+        match &fields[Part::Path] {
+            Some(path)
+                if is_absent(Part::Path)
+                    && path.place.is_named_in_line()
+                    && program.name.is_empty() =>
+            {
+                let field = path.name.clone();
+                Err(BadLine::MissingPath { field })
+            }
+            _ => Ok(true),
+        }
     }
 
     fn parse_status(&self) -> Result<u16, BadLine> {
