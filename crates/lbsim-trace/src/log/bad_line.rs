@@ -116,7 +116,8 @@ impl fmt::Display for BadLine {
             }
             Self::MissingPath { field } => {
                 let field = field.escape_debug();
-                write!(f, "the line lacks the field `{field}`, which other lines with a duration have")
+                write!(f, "the line lacks the field `{field}`, so either this line or those with the field may describe outgoing \
+                     calls; keep only the requests, and give each that field, which may be empty")
             }
             Self::TooFewFields { actual, expected } => {
                 write!(f, "the line has {actual} of {expected} fields")

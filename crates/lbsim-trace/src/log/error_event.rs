@@ -47,7 +47,7 @@ impl ErrorEvent {
                 .is_ok_and(|status| SERVER_ERRORS.contains(&status));
             let may_be_status = || {
                 ends_name_of_status(log, find_last_word(before))
-                    || !log.fields.has(Part::Status) && ends_within_sentence(before)
+                    || !log.fields.has(Part::Status) && is_bare_word(before, &rest[word.len()..])
             };
             if is_error && may_be_status() {
                 let at_ns = parse_time(log, record, scratch);
@@ -71,9 +71,12 @@ fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || c == '/'
 }
 
-/// Returns whether a number after `text` is a word of a message, as in `Completed 500`, and not the value of a field.
-fn ends_within_sentence(text: &str) -> bool {
-    text.ends_with(' ') && !text.trim_end().ends_with([':', ','])
+/// Returns whether the number between `before` and `after` is a word of a message, as in `Completed 500`, and neither the
+/// value of a field nor a time.
+fn is_bare_word(before: &str, after: &str) -> bool {
+    let after_decimals = after.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let is_time = after_decimals.trim_start().starts_with("ms");
+    before.ends_with(' ') && !before.trim_end().ends_with([':', ',']) && !is_time
 }
 
 /// Returns the last word of `text`, without the letter of an escape such as `\n` before it.
@@ -187,6 +190,8 @@ mod tests {
         for (fields, events) in [
             (r#""msg":"status=500""#, 1),
             (r#""msg":"GET /a -> 500 in 9 ms""#, 1),
+            (r#""msg":"GET /a 500 9 ms""#, 1),
+            (r#""msg":"GET /a took 503.2 ms""#, 0),
             (r#""bytes": 500"#, 0),
         ] {
             let line = format!(r#"{{"start_ms":6011,"path":"/a","took_ms":9,{fields}}}"#);

@@ -65,7 +65,7 @@ fn choose_fields(
     };
     stated::assign(&mut choice, sample, config)?;
     events::keep_requests(sample, &mut choice, config);
-    paths::keep_one_kind(sample, &mut choice, config)?;
+    paths::keep_one_kind(sample, &mut choice)?;
     names::assign(&mut choice, sample, config)?;
     if sample.syntax.is_text() {
         unnamed::assign(&mut choice, sample, config)?;

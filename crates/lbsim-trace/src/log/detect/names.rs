@@ -68,7 +68,8 @@ pub fn find_named_columns(sample: &Sample<'_>) -> Vec<Named> {
             continue;
         };
         // A `target` names a server, but OpenTelemetry's is the path.
-        if column.name.ends_with("target") && column.holds_for_most(|it| it.starts_with('/')) {
+        let is_target = normalize_name(&column.name).0.ends_with("target");
+        if is_target && column.holds_for_most(|it| it.starts_with('/')) {
             meaning.part = Part::Path;
         }
         // A text log has a date, so `time=0.031` is a duration there.

@@ -6,22 +6,18 @@
 use std::collections::BTreeSet;
 
 use sim_core::UserError;
-use sim_core::config::TraceConfig;
 
 use super::choice::Choice;
 use super::names::find_named_columns;
 use super::sample::{Column, Sample};
 use crate::log::bad_line::BadLine;
 use crate::log::fields::Part;
+use crate::log::values::is_placeholder;
 
 /// Chooses the field of the path, and removes the requests without it from `sample`, so that they supply no other field.
-/// Fails if they are more than the bad lines that `config` allows.
-pub fn keep_one_kind(
-    sample: &mut Sample<'_>,
-    choice: &mut Choice,
-    config: &TraceConfig,
-) -> Result<(), UserError> {
-    if choice.program.is_some() {
+/// The reader counts them as bad lines. Fails if they are most of the sample, because they are then more likely the requests.
+pub fn keep_one_kind(sample: &mut Sample<'_>, choice: &mut Choice) -> Result<(), UserError> {
+    if choice.program.is_some() || !sample.syntax.has_events() {
         return Ok(());
     }
     let requests = list_requests(sample, choice);
@@ -49,9 +45,14 @@ pub fn keep_one_kind(
     let mut others = requests.clone();
     others.retain(|line| !path.cells.contains_key(line));
     if let Some(line) = others.first()
-        && others.len() as f64 > config.bad_lines_max * requests.len() as f64
+        && others.len() > path.cells.len()
     {
-        return Err(describe_two_kinds(sample.file, path, *line, others.len()));
+        let field = path.name.clone();
+        let first = path.cells.keys().next().expect("some line has a path");
+        let error = UserError::at(sample.file, *line as usize, BadLine::MissingPath { field });
+        return Err(error.with_note(format!(
+            "line {first} has this field, but most lines lack it"
+        )));
     }
 
     choice.assign_if_missing(Part::Path, path);
@@ -59,40 +60,34 @@ pub fn keep_one_kind(
     Ok(())
 }
 
-/// Lists the lines of `sample` that have a duration, or all lines if none has one.
+/// Lists the lines of `sample` that have a duration. Without any, lists those with a status, or else all lines.
 fn list_requests(sample: &Sample<'_>, choice: &Choice) -> BTreeSet<u64> {
-    let mut durations = Vec::new();
-    if let Some(field) = choice.fields.main_duration() {
-        durations.push(sample.column(field));
-    } else {
-        let named = find_named_columns(sample).into_iter();
-        let named = named.filter(|(_, meaning)| meaning.part.is_main_duration());
-        durations.extend(named.map(|(index, _)| &sample.columns[index]));
+    let named = find_named_columns(sample);
+    let is_status = |part| part == Part::Status;
+    let kinds: [(_, fn(Part) -> bool); 2] = [
+        (choice.fields.main_duration(), Part::is_main_duration),
+        (choice.fields[Part::Status].as_ref(), is_status),
+    ];
+    for (chosen, is_wanted) in kinds {
+        // The duration of a step may be in only the lines of that step.
+        let candidates = named.iter().filter(|(_, meaning)| is_wanted(meaning.part));
+        let columns = candidates.map(|(index, _)| &sample.columns[*index]);
+        let fullest = columns.rev().max_by_key(|column| column.values().count());
+        if let Some(column) = chosen.map(|field| sample.column(field)).or(fullest) {
+            let cells = column
+                .cells
+                .iter()
+                .filter(|(_, text)| !is_placeholder(text));
+            return cells.map(|(line, _)| *line).collect();
+        }
     }
-    // A duration of a step may be only in the lines of that step.
-    match durations.into_iter().rev().max_by_key(|it| it.cells.len()) {
-        Some(column) => column.cells.keys().copied().collect(),
-        None => sample.lines().collect(),
-    }
-}
-
-/// Creates the error for a `file` in which `count` requests lack the field `path`, the first of them in this `line`.
-fn describe_two_kinds(file: &str, path: &Column, line: u64, count: usize) -> UserError {
-    let field = path.name.clone();
-    let first = path.cells.keys().next().expect("some line has a path");
-    let note = format!(
-        "in a sample of the requests, {} have this field, such as line {first}, and {count} lack it. Either kind may \
-         describe outgoing calls",
-        path.cells.len()
-    );
-    UserError::at(file, line as usize, BadLine::MissingPath { field })
-        .with_note(note)
-        .with_help("keep only the lines of requests, for example with grep")
-        .with_help("if both kinds are requests, give each line this field, which may be empty")
+    sample.lines().collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use sim_core::config::TraceConfig;
+
     use super::*;
     use crate::tests::{open, write_temporary_file};
     use crate::{Summary, Traces};
@@ -113,9 +108,9 @@ mod tests {
 
     #[test]
     fn a_few_lines_without_the_path_are_bad_and_supply_no_field() {
-        let summary = summarize(&[(99, REQUEST), (1, CALL)]).expect("1% may be bad");
+        let summary = summarize(&[(20, CALL), (1_980, REQUEST)]).expect("1% may be bad");
         let counts = [summary.requests, summary.skipped.bad_count()];
-        assert_eq!((counts, summary.count_error_events()), ([99, 1], 1));
+        assert_eq!((counts, summary.count_error_events()), ([1_980, 20], 20));
         assert_eq!(summary.layout.server, None);
     }
 
@@ -160,8 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn the_path_of_another_event_is_not_required() {
-        let fields = [(5, r#""took_ms":5"#), (5, r#""url":"/a""#)];
-        assert_eq!(summarize(&fields).expect("one kind").requests, 5);
+    fn other_events_need_no_path_and_supply_none() {
+        for (request, event) in [
+            (r#""took_ms":5"#, r#""url":"/a""#),
+            (r#""status":200,"path":"/a""#, r#""msg":"hello""#),
+            (REQUEST, r#""status":null,"took_ms":null"#),
+        ] {
+            let summary = summarize(&[(5, request), (9, event)]).expect(event);
+            assert_eq!(summary.requests, 5, "{event}");
+        }
     }
 }

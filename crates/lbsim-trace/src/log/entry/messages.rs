@@ -31,7 +31,7 @@ pub fn classify(line: &str, reason: BadLine, program: &Program) -> Option<BadLin
     {
         return Some(BadLine::OtherFormat);
     }
-    // Such a line has the status and the duration of a request.
+    // Such a line is not an event, because it has the other fields of a request.
     if matches!(
         reason,
         BadLine::InvalidValue { .. } | BadLine::MissingPath { .. }
