@@ -241,14 +241,17 @@ fn check_verdict(row: &Row, point: &Value, outputs: &Outputs) -> OracleResult<()
     Ok(())
 }
 
-/// Checks that a point whose runs are too short has a mark. Too few requests give a mark only to a p99, which need not be
-/// one of the `shown` metrics.
+/// Checks that a point whose runs are too short has a mark. Too few requests give a mark only to a p99 that is one of the
+/// `shown` metrics and has a measured value.
 fn check_mark(point: &Value, shown: &[Value], outputs: &Outputs) -> OracleResult<()> {
     let successes = point["metrics"]["ok"]["mean"].as_f64().unwrap_or(0.0);
     let runs = point["replications"].as_f64().expect("a number");
+    let is_measured_p99 = |name: &str| {
+        let cell = &point["metrics"][name];
+        name.ends_with("_p99") && cell["mean"].is_number() && cell["censored"] != true
+    };
     let mut names = shown.iter().filter_map(Value::as_str);
-    let has_hidden_mark =
-        successes * runs < MIN_REQUESTS_OF_P99 && !names.any(|name| name.ends_with("_p99"));
+    let has_hidden_mark = successes * runs < MIN_REQUESTS_OF_P99 && !names.any(is_measured_p99);
     require!(
         point["too_short"] == false
             || has_hidden_mark
