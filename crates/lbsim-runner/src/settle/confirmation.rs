@@ -197,7 +197,8 @@ fn list_final_failures(point: &Point) -> Vec<Limit> {
 }
 
 /// Returns whether `point` fails only its limit on the downtime and has no baseline, although requests also fail or are
-/// too slow before or after its incident. A burst of such requests would count as downtime although the faults have not caused it.
+/// too slow before or after its incident. A burst of such requests would count as downtime, which the faults have not
+/// caused.
 fn may_miss_by_usual_bursts(point: &Point) -> bool {
     let incidents = point
         .run_metrics()

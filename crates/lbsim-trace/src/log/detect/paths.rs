@@ -92,7 +92,7 @@ mod tests {
     use crate::tests::{open, write_temporary_file};
     use crate::{Summary, Traces};
 
-    /// Summarizes a log with one line per second, which has each of the `fields` that many times.
+    /// Summarizes a log that has each of the `fields` in that many lines, which are a second apart.
     fn summarize(fields: &[(usize, &str)]) -> Result<Summary, UserError> {
         let mut log = String::new();
         let lines = fields.iter().flat_map(|(count, it)| vec![it; *count]);
