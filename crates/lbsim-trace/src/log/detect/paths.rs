@@ -63,9 +63,10 @@ pub fn keep_one_kind(sample: &mut Sample<'_>, choice: &mut Choice) -> Result<(),
 /// Lists the lines of `sample` that have a duration. Without any, lists those with a status, or else all lines.
 fn list_requests(sample: &Sample<'_>, choice: &Choice) -> BTreeSet<u64> {
     let named = find_named_columns(sample);
+    let is_duration: fn(Part) -> bool = Part::is_main_duration;
     let is_status = |part| part == Part::Status;
-    let kinds: [(_, fn(Part) -> bool); 2] = [
-        (choice.fields.main_duration(), Part::is_main_duration),
+    let kinds = [
+        (choice.fields.main_duration(), is_duration),
         (choice.fields[Part::Status].as_ref(), is_status),
     ];
     for (chosen, is_wanted) in kinds {
