@@ -75,12 +75,15 @@ pub struct LoggedClass {
     pub mean_service_ns: Option<Nanos>,
 }
 
-/// The lines of an application's log that have a 5xx status, but lack a field of its requests. They are not replayed,
-/// although each may be a failed request.
+/// The lines of an application's log that have a 5xx status, but lack a field of its requests. Each may be a failed
+/// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorEvents {
     /// Their number.
     pub count: u64,
+    /// How many of them are replayed as successes, because the log has no field for the status.
+    #[serde(default)]
+    pub replayed: u64,
     /// The number of the first of them in the file, counted from 1.
     pub first_line: u64,
 }
@@ -175,9 +178,8 @@ impl Summary {
             }
             _ => (&scan.skipped, &scan.error_events[..]),
         };
-        let mut error_events = error_events
-            .iter()
-            .filter(|event| event.may_be_within(config.window_ns, pass.first_ns()));
+        let mut error_events = error_events.to_vec();
+        error_events.retain(|event| event.may_be_within(config.window_ns, pass.first_ns()));
         let long_responses = match (&config.service_time, log.whole_duration_field()) {
             (TraceField::Detected, Some(field)) => LongResponses::find(field, scan.times),
             _ => None,
@@ -198,8 +200,9 @@ impl Summary {
             fleet: meter.read(),
             speeds: meter.speeds.unwrap_or_default(),
             classes: totals.classes,
-            error_events: error_events.next().map(|first| ErrorEvents {
-                count: 1 + error_events.count() as u64,
+            error_events: error_events.first().map(|first| ErrorEvents {
+                count: error_events.len() as u64,
+                replayed: error_events.iter().filter(|it| it.is_request).count() as u64,
                 first_line: first.line,
             }),
             skipped: skipped.clone(),

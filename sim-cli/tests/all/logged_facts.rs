@@ -364,6 +364,11 @@ fn the_errors_of_the_log_miss_only_a_stated_limit() {
 
     let (_, screen) = gate(&sandbox, "--slo p99=2s");
     assert_contains(&screen, &["by default: simulated error rate <= 1%"]);
+    assert!(!screen.contains("worst class"), "{screen}");
+    assert_contains(
+        &gate(&sandbox, "routes.toml").1,
+        &["(status 500), 34% in the worst class"],
+    );
     gate(&sandbox, "--slo errors=4% --out report");
     let report = sandbox.read("report/report.html");
     let item = report
@@ -417,25 +422,17 @@ fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
 }
 
 #[test]
-fn outgoing_calls_without_a_path_decide_no_verdict() {
-    // The log has 2,000 requests, of which 40 have status 500.
-    for (calls, status, limit, code, expected) in [
-        (2_000, 200, "1.5%", 2, "the line lacks the field `path`"),
-        (40, 500, "2.1%", 2, "the line lacks the field `path`"),
-        (20, 200, "1.99%", 1, "missed (error rate of the log)"),
-        (20, 500, "2.9%", 1, "unclear (incomplete 5xx lines)"),
-        (20, 500, "3.1%", 0, "error rate 2% (status 500)"),
-    ] {
-        let sandbox = write_log_with_events(0);
-        let mut log = sandbox.read("a.csv");
-        for number in 0..calls {
-            let call = format!(r#""status":{status},"client":"billing","took_ms":2"#);
-            writeln!(log, r#"{{"start_ms":{},{call}}}"#, 50 * number + 9).expect("memory");
-        }
-        sandbox.write("a.csv", &log);
-
-        let (actual, screen) = gate(&sandbox, &format!("--servers 2 --slo errors={limit}"));
-        assert_eq!(actual, code, "{screen}");
-        assert_contains(&screen, &[expected]);
+fn a_5xx_in_a_message_makes_only_a_verdict_on_errors_unclear() {
+    let mut log = String::new();
+    for number in 0..2_000 {
+        let status = if number % 5 == 0 { 500 } else { 200 };
+        let request = format!(r#""msg":"Completed {status}","took_ms":20"#);
+        writeln!(log, r#"{{"start_ms":{},{request}}}"#, 50 * number + 7).expect("memory");
+    }
+    let sandbox = Sandbox::with_files(&[("a.csv", &log)]);
+    for (limit, expected) in [("errors=19.9%", 1), ("errors=20.1%", 0), ("p99=2s", 0)] {
+        let (code, screen) = gate(&sandbox, &format!("--servers 2 --slo {limit}"));
+        assert_eq!(code, expected, "{limit}: {screen}");
+        assert_eq!(screen.contains("incomplete 5xx lines"), expected == 1);
     }
 }

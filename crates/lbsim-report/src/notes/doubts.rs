@@ -64,7 +64,7 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         }
         Distrust::ErrorEvents => {
             "the incomplete lines with a 5xx status could be failed requests. If they repeat a logged request or describe \
-            an outgoing call, remove them. Otherwise, give all requests the same fields for their status, duration and path"
+            an outgoing call, remove them. Otherwise, give all requests the same fields for their status and duration"
         }
         Distrust::TooFewWorkers => {
             "the log contradicts `workload.arrivals.trace.workers`. Raise or remove that key"

@@ -22,7 +22,10 @@ impl Point {
         let Some(log) = &self.study.trace_summary else {
             return false;
         };
-        let share = log.count_error_events() as f64 / log.requests as f64;
+        let omitted = log
+            .error_events
+            .map_or(0, |it| it.count.saturating_sub(it.replayed));
+        let share = omitted as f64 / log.requests as f64;
         let max_share = MAX_TRAFFIC_FACTOR - 1.0;
         let after_faults = self.scenario.load_factor_after_faults().unwrap_or(1.0);
         let load_factor = after_faults.max(1.0) * (1.0 + share / max_share);

@@ -16,6 +16,9 @@ pub enum ParseError {
     /// The JSON follows another prefix than that of the first request, so the file is refused. The two lines
     /// may come from different programs, and either could be the access log.
     OtherPrefix,
+    /// A request lacks this field, in which other requests have their path, so the file is refused. Either kind of line
+    /// may describe outgoing calls, and skipping even a few requests could drop the slowest.
+    MissingPath(String),
 }
 
 impl From<BadLine> for ParseError {
@@ -45,11 +48,6 @@ pub enum BadLine {
     LineBreakInField,
     /// A line of a text log lacks a field of its format.
     MissingField {
-        /// The name of the field.
-        field: String,
-    },
-    /// A line of an application's log lacks the field in which other requests have their path. It may be an outgoing call.
-    MissingPath {
         /// The name of the field.
         field: String,
     },
@@ -113,11 +111,6 @@ impl fmt::Display for BadLine {
             Self::MissingField { field } => {
                 let field = field.escape_debug();
                 write!(f, "the line does not match the format at the field `{field}`")
-            }
-            Self::MissingPath { field } => {
-                let field = field.escape_debug();
-                write!(f, "the line lacks the field `{field}`, so either this line or those with the field may describe outgoing \
-                     calls; keep only the requests, and give each that field, which may be empty")
             }
             Self::TooFewFields { actual, expected } => {
                 write!(f, "the line has {actual} of {expected} fields")

@@ -21,6 +21,8 @@ const SERVER_ERRORS: RangeInclusive<u16> = 500..=511;
 pub struct ErrorEvent {
     /// The number of the line, counted from 1.
     pub line: u64,
+    /// Whether the line is replayed as a successful request, because its log has no field for the status.
+    pub is_request: bool,
     /// Its timestamp, if it has one in the field of the requests.
     at_ns: Option<i64>,
 }
@@ -29,7 +31,12 @@ impl ErrorEvent {
     /// Returns the event of the `record` in this `line`, if a 5xx follows any name of a status there. Events often have
     /// other fields than requests do, or have the status only in their message. In a log without a field for the status,
     /// a 5xx within a sentence needs no name.
-    pub fn find(log: &LogFormat, line: u64, record: &str, scratch: &mut Scratch) -> Option<Self> {
+    pub fn find(
+        log: &LogFormat,
+        (line, record): (u64, &str),
+        is_request: bool,
+        scratch: &mut Scratch,
+    ) -> Option<Self> {
         if !log.has_error_events {
             return None;
         }
@@ -51,7 +58,11 @@ impl ErrorEvent {
             };
             if is_error && may_be_status() {
                 let at_ns = parse_time(log, record, scratch);
-                return Some(Self { line, at_ns });
+                return Some(Self {
+                    line,
+                    is_request,
+                    at_ns,
+                });
             }
         }
         None
@@ -76,7 +87,9 @@ fn is_in_word(c: char) -> bool {
 fn is_bare_word(before: &str, after: &str) -> bool {
     let after_decimals = after.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
     let is_time = after_decimals.trim_start().starts_with("ms");
-    before.ends_with(' ') && !before.trim_end().ends_with([':', ',']) && !is_time
+    let name = before.trim_end_matches([' ', '"']);
+    let is_value = (name.ends_with("\":") || name.ends_with('=')) && !after.starts_with(' ');
+    before.ends_with([' ', '"', '(', '[']) && !is_value && !is_time
 }
 
 /// Returns the last word of `text`, without the letter of an escape such as `\n` before it.
@@ -192,7 +205,11 @@ mod tests {
             (r#""msg":"GET /a -> 500 in 9 ms""#, 1),
             (r#""msg":"GET /a 500 9 ms""#, 1),
             (r#""msg":"GET /a took 503.2 ms""#, 0),
+            (r#""msg":"500 GET /a""#, 1),
+            (r#""msg":"GET /a: 500""#, 1),
+            (r#""msg":"GET /a (500)""#, 1),
             (r#""bytes": 500"#, 0),
+            (r#""bytes":"500""#, 0),
         ] {
             let line = format!(r#"{{"start_ms":6011,"path":"/a","took_ms":9,{fields}}}"#);
             let counts = count(&format!("{successes}{line}"), &TraceConfig::default());

@@ -122,6 +122,8 @@ pub struct LogFormat {
     pub is_from_proxy: bool,
     /// Whether a success has status 0 or none, as in gRPC. If not, both mean that there was no response.
     pub is_zero_success: bool,
+    /// Whether an unknown program wrote the log, whose lines can also describe other events and outgoing calls.
+    pub is_from_application: bool,
     /// Whether a request that fails may leave only an event in the log. A known program logs each of its requests.
     pub has_error_events: bool,
     /// The part that is the key of a request, if requests have one.

@@ -130,6 +130,7 @@ fn describe(log: &LogFormat, line: &str) -> String {
         Err(ParseError::Bad(reason)) => format!("error: {reason}"),
         Err(ParseError::AmbiguousNumber(field)) => format!("comma in {field}"),
         Err(ParseError::OtherPrefix) => "other prefix".to_owned(),
+        Err(ParseError::MissingPath(_)) => "missing path".to_owned(),
         Ok(None) => "no request".to_owned(),
         Ok(Some(description)) => description,
     }

@@ -185,6 +185,17 @@ fn the_scenarios_of_the_format_0_are_reconstructed_exactly() {
     }
 }
 
+/// No archive has pods, so this test renames a policy and a fault. The tables still identify the runs.
+#[test]
+fn a_pod_of_the_format_0_is_described_with_its_wait() {
+    let (sandbox, _) = unpack(UNNUMBERED[1]);
+    let manifest = sandbox.read("fault/manifest.json");
+    let manifest = manifest.replace("round_robin", "kubernetes");
+    sandbox.write("fault/manifest.json", &manifest.replace("crash", "restart"));
+    let screen = collapse_whitespace(&print(&sandbox, "sweep fault"));
+    assert_contains(&screen, &["with a grace of 1.003 s"]);
+}
+
 /// If a default has changed unnoticed, no digest matches, but the tables still identify the runs and their times.
 #[test]
 fn the_tables_of_the_format_0_correct_the_plan() {

@@ -16,14 +16,15 @@ const MAX_CANDIDATES: usize = 20;
 /// Removes the lines of other events from `sample`, so that they supply no field.
 ///
 /// In the log of an application, a request is a line with the duration and the status that share the most lines. That
-/// holds only if some status is a 2xx, because some loggers give only errors a status.
+/// holds only if some status is a 2xx, because some loggers give only errors a status. If the log has only durations or
+/// only statuses, a request is a line with one of these.
 pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &TraceConfig) {
     if let (Some(marker), Some(program)) = (&choice.fields[Part::Marker], choice.program) {
         let cells = sample.column(marker).cells.iter();
         let marked = cells.filter(|(_, text)| text.starts_with(&program.marker_prefix));
         sample.keep(&marked.map(|(line, _)| *line).collect());
     }
-    if !sample.syntax.has_events() || config.layout.status == TraceField::Off {
+    if !sample.syntax.has_events() {
         return;
     }
 
@@ -50,7 +51,8 @@ pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &Trac
         .map(|field| sample.column(field));
     let durations = list_candidates(chosen_duration, Part::is_main_duration);
     let mut statuses = list_candidates(chosen_status, |part| part == Part::Status);
-    statuses.retain(|index| has_2xx(&sample.columns[*index]));
+    let has_status = config.layout.status != TraceField::Off;
+    statuses.retain(|index| has_status && has_2xx(&sample.columns[*index]));
 
     let mut best = None;
     let mut lines = BTreeSet::new();
@@ -74,7 +76,14 @@ pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &Trac
             }
         }
     }
-    let Some(status) = best else { return };
+    let Some(status) = best else {
+        if durations.is_empty() != statuses.is_empty() {
+            let columns = durations.iter().chain(&statuses);
+            lines.extend(columns.flat_map(|index| sample.columns[*index].cells.keys()));
+            sample.keep(&lines);
+        }
+        return;
+    };
 
     choice.fields[Part::Status].get_or_insert(status);
     sample.keep(&lines);

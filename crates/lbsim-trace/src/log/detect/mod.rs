@@ -3,12 +3,12 @@
 //! What the user states comes first, then the format of a known program, then the names of the fields, and last the
 //! three assumptions for a web server's log. If none of them decides, the file is refused with the key that would.
 
+mod calls;
 mod choice;
 mod commas;
 mod events;
 mod k6;
 mod names;
-mod paths;
 mod refusals;
 mod sample;
 mod series;
@@ -65,12 +65,19 @@ fn choose_fields(
     };
     stated::assign(&mut choice, sample, config)?;
     events::keep_requests(sample, &mut choice, config);
-    paths::keep_one_kind(sample, &mut choice)?;
+    let is_from_application = is_from_application(sample, choice.program);
+    if is_from_application {
+        calls::prefer_complete_path(sample, &mut choice);
+    }
     names::assign(&mut choice, sample, config)?;
     if sample.syntax.is_text() {
         unnamed::assign(&mut choice, sample, config)?;
     } else {
         names::refuse_invalid_values(&choice, sample, config)?;
+    }
+
+    if is_from_application {
+        calls::refuse_two_kinds(sample, &choice)?;
     }
 
     let fields = &mut choice.fields;
@@ -128,6 +135,7 @@ fn complete(
     let column = |part: Part| fields[part].as_ref().map(|field| sample.column(field));
     let has_addresses = column(Part::Server).is_some_and(servers::are_addresses);
     let has_prefix = matches!(sample.syntax, Syntax::Json { has_prefix: true });
+    let is_from_application = is_from_application(sample, choice.program);
     let first_record = sample.first_record().unwrap_or_default();
     Ok(LogFormat {
         program,
@@ -144,9 +152,8 @@ fn complete(
         is_from_proxy: is_proxy || has_addresses || units::has_names_in_seconds(sample),
         is_zero_success: !is_proxy
             && column(Part::Status).is_some_and(|statuses| !events::has_2xx(statuses)),
-        has_error_events: sample.syntax.has_events()
-            && choice.program.is_none()
-            && config.layout.status != TraceField::Off,
+        is_from_application,
+        has_error_events: is_from_application && config.layout.status != TraceField::Off,
         key,
         class_paths: config.layout.class_paths.clone(),
         has_service_times: has_service_times && fields.main_duration().is_some(),
@@ -156,6 +163,11 @@ fn complete(
         fields,
         series,
     })
+}
+
+/// Returns whether no known `program` has written `sample`, and its lines can describe more than requests.
+fn is_from_application(sample: &Sample<'_>, program: Option<&Program>) -> bool {
+    program.is_none() && sample.syntax.has_events()
 }
 
 /// Finds where the lines name their backend, if they do.

@@ -67,9 +67,8 @@ pub fn find_named_columns(sample: &Sample<'_>) -> Vec<Named> {
         let Some(mut meaning) = find_meaning(&column.name) else {
             continue;
         };
-        // A `target` names a server, but OpenTelemetry's is the path.
-        let is_target = normalize_name(&column.name).0.ends_with("target");
-        if is_target && column.holds_for_most(|it| it.starts_with('/')) {
+        // The last segment of OpenTelemetry's `attributes.http.target` alone would name a server.
+        if column.name.ends_with(".http.target") {
             meaning.part = Part::Path;
         }
         // A text log has a date, so `time=0.031` is a duration there.

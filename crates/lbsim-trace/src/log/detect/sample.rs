@@ -127,16 +127,6 @@ impl<'h> Sample<'h> {
         }
     }
 
-    /// Removes the records that start in these `lines`.
-    pub fn remove(&mut self, lines: &BTreeSet<u64>) {
-        self.keep(&self.lines().filter(|line| !lines.contains(line)).collect());
-    }
-
-    /// Returns the number of the first line of each record.
-    pub fn lines(&self) -> impl Iterator<Item = u64> {
-        self.records.keys().copied()
-    }
-
     /// Creates an error that points at the first value of `column`.
     pub fn error_at(&self, column: &Column, message: impl Into<String>) -> UserError {
         match column.cells.iter().find(|(_, text)| !is_placeholder(text)) {

@@ -40,6 +40,8 @@ pub fn choose(columns: &[Column], candidates: &[usize], is_web_server: bool) -> 
         let is_site = are_domains_of_sites(column);
         match &*short_name(column) {
             _ if are_addresses(column) => servers.push(number),
+            // OpenTelemetry's `http.target` is the path.
+            "target" if column.holds_for_most(|value| value.starts_with('/')) => {}
             "backend" => backend = backend.or(Some(number)),
             "server" | "servername" | "hostname"
                 if (is_web_server && (is_site || count_distinct(column) == 1))

@@ -61,7 +61,7 @@ pub fn choose(
         Some(name) => no_such_field(name, "time"),
         None => ask_for_format(
             UserError::new("no field with the time of a request was found")
-                .with_note("in a text log, a request also needs a status after its request line, or a word such as `status=200`"),
+                .with_note("in a text log, a request needs a status, and its time must be a word of its own, as in `2026-11-24T10:00:00Z status=200`"),
         )
         .with_help(format!(
             "in a table, name the column: --set {TRACE_KEY}.time=FIELD"

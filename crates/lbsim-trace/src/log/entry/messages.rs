@@ -31,12 +31,8 @@ pub fn classify(line: &str, reason: BadLine, program: &Program) -> Option<BadLin
     {
         return Some(BadLine::OtherFormat);
     }
-    // Such a line is not an event, because it has the other fields of a request.
-    if matches!(
-        reason,
-        BadLine::InvalidValue { .. } | BadLine::MissingPath { .. }
-    ) && !is_message(line)
-    {
+    // Such a line has all the fields of a request.
+    if matches!(reason, BadLine::InvalidValue { .. }) && !is_message(line) {
         return Some(reason);
     }
 

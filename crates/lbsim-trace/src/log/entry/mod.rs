@@ -10,8 +10,8 @@ use sim_core::util::time::Nanos;
 
 use super::bad_line::{BadLine, ParseError, ValueKind};
 use super::fields::Part;
-use super::format::LogFormat;
-use super::records::{self, Scratch, json};
+use super::format::{Field, LogFormat};
+use super::records::{self, Place, Scratch, json};
 use super::values::{self, NO_RESPONSE, is_placeholder, is_proxy_itself, last_attempt};
 
 /// The status of a successful request whose line has no HTTP status.
@@ -177,6 +177,9 @@ impl<'a> Entry<'a> {
         }
 
         self.set_times(stamp_ns, latency_ns, service_ns)?;
+        if let Some(field) = self.find_missing_path() {
+            return Err(ParseError::MissingPath(field.name.clone()));
+        }
         Ok(true)
     }
 
@@ -216,21 +219,16 @@ impl<'a> Entry<'a> {
         let parts = [Part::Status, Part::Latency, Part::Service];
         let has_field = parts.iter().any(|part| fields.has(*part));
         let has_value = parts.iter().any(|part| !self.text(*part).is_empty());
-        if has_field && !has_value {
-            return Ok(false);
-        }
+        Ok(has_value || !has_field)
+    }
 
-        match &fields[Part::Path] {
-            Some(path)
-                if is_absent(Part::Path)
-                    && path.place.is_named_in_line()
-                    && program.name.is_empty() =>
-            {
-                let field = path.name.clone();
-                Err(BadLine::MissingPath { field })
-            }
-            _ => Ok(true),
-        }
+    /// Returns the field of the path, if the line is from an application's log and lacks that field.
+    fn find_missing_path(&self) -> Option<&Field> {
+        let field = self.log.fields[Part::Path].as_ref()?;
+        let is_missing = self.cells[Part::Path as usize].is_none()
+            && matches!(field.place, Place::Key(_) | Place::Pair(_))
+            && self.log.is_from_application;
+        is_missing.then_some(field)
     }
 
     fn parse_status(&self) -> Result<u16, BadLine> {

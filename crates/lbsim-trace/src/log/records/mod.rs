@@ -55,13 +55,6 @@ pub enum Place {
     Client,
 }
 
-impl Place {
-    /// Returns whether each line names the cell itself, so that a line can leave it out.
-    pub const fn is_named_in_line(&self) -> bool {
-        matches!(self, Self::Key(_) | Self::Pair(_))
-    }
-}
-
 /// The cells to select from each record: the index that each gets, and its place.
 pub type Selection = [(usize, Place)];
 
