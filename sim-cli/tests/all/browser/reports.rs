@@ -88,6 +88,10 @@ fn the_answer_and_most_of_the_first_curve_fit_a_laptop_and_the_report_fits_a_pho
         let defines_downtime =
             page.run("findOne('.legend').textContent.includes('Downtime adds up the periods')");
         assert_eq!(defines_downtime, arguments.contains("--fault"));
+        // Only the question about the capacity has a matrix, whose bars share one scale.
+        let widths =
+            page.run("new Set(findAll('.matrix .bar').map((bar) => bar.clientWidth)).size");
+        assert_eq!(widths, u64::from(arguments == QUESTIONS[1]));
 
         page.assert_accessible(&report, arguments);
 
