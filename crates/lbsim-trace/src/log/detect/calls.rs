@@ -1,9 +1,8 @@
 //! Keeps an application's outgoing calls, which often have a status and a duration too, from counting as requests.
 //!
-//! A call has another message than a request, is another kind of span, or lacks the field of the request's path. Nothing shows which of two such kinds
-//! of line are the requests, because a request can make any number of calls. The file is therefore refused.
-
-use std::collections::BTreeMap;
+//! A call has another message than a request, is another kind of span, or lacks the field of the request's path. Nothing
+//! shows which of two such kinds of line are the requests, because a request can make any number of calls. The file is
+//! therefore refused.
 
 use sim_core::UserError;
 
@@ -34,7 +33,7 @@ pub fn prefer_complete_path(sample: &Sample<'_>, choice: &mut Choice) {
     }
 }
 
-/// Fails if two lines of `sample` have the same 2xx status, but different messages or kinds of span. Failures do not count,
+/// Fails if two lines of `sample` have a 2xx status, but different messages or kinds of span. Failures do not count,
 /// because their message can name the cause.
 pub fn refuse_two_kinds(sample: &Sample<'_>, choice: &Choice) -> Result<(), UserError> {
     let Some(status) = &choice.fields[Part::Status] else {
@@ -61,23 +60,23 @@ pub fn refuse_two_kinds(sample: &Sample<'_>, choice: &Choice) -> Result<(), User
     Ok(())
 }
 
-/// Fails if two lines with the same 2xx status differ in `kinds`. A text that is not `is_fixed` counts as missing.
+/// Fails if two lines with a 2xx status differ in `kinds`. A text that is not `is_fixed` counts as missing.
 fn compare_kinds(
     sample: &Sample<'_>,
     statuses: &Column,
     kinds: &Column,
     is_fixed: fn(&str) -> bool,
 ) -> Result<(), UserError> {
-    let mut first_by_status = BTreeMap::new();
+    let mut first = None;
     for (line, status) in &statuses.cells {
         let kind = kinds.cells.get(line).filter(|text| is_fixed(text));
         // pino-http logs "request aborted" with the status that the response would have had.
         let is_aborted = kind.is_some_and(|text| text.ends_with("aborted"));
-        let Some(status @ 200..300) = parse_status(status).filter(|_| !is_aborted) else {
+        if is_aborted || !matches!(parse_status(status), Some(200..300)) {
             continue;
-        };
+        }
 
-        let (first_line, first_kind) = *first_by_status.entry(status).or_insert((line, kind));
+        let (first_line, first_kind) = *first.get_or_insert((line, kind));
         if kind != first_kind {
             let name = kinds.name.escape_debug();
             let problem = format!("this line differs from line {first_line} in the field `{name}`");
@@ -164,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn successes_with_the_same_status_must_be_of_one_kind() {
+    fn all_lines_with_a_2xx_must_be_of_one_kind() {
         let done = r#""msg":"done""#;
         for (first, status, second, is_refused) in [
             (done, 200, r#""msg":"outgoing call""#, true),
@@ -181,7 +180,8 @@ mod tests {
             (r#""msg":"GET /a""#, 200, r#""msg":"took 5 ms""#, false),
             (done, 200, done, false),
             (done, 200, r#""msg":"request aborted""#, false),
-            (done, 201, r#""msg":"created""#, false),
+            (done, 201, r#""msg":"call""#, true),
+            (done, 304, r#""msg":"cached""#, false),
         ] {
             let write = |status: u16, fields: &str| {
                 format!(r#""status":{status},"took_ms":5,"path":"/a",{fields}"#)
