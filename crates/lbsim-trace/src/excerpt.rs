@@ -1,4 +1,4 @@
-//! Collects lines from all parts of a file, so that its format can be detected again.
+//! Collects lines from all parts of a file, so that its format can be detected again, and its requests compared.
 //!
 //! The first lines alone can mislead. A log can start with an outage, or with the lines of only one server.
 
@@ -14,10 +14,10 @@ const MAX_RECORD_BYTES: usize = 1 << 13;
 /// The first records of a file, and a pseudorandom selection of the others.
 #[derive(Default)]
 pub struct Excerpt {
-    first: Vec<String>,
-    /// Each later record comes with a hash of its line number.
+    /// Each record comes with the number of its line.
+    first: Vec<(u64, String)>,
     later: Vec<(u64, String)>,
-    /// A later record is kept if its hash starts with this many zero bits.
+    /// A later record is kept if the hash of its line number starts with this many zero bits.
     zeros: u32,
 }
 
@@ -29,21 +29,26 @@ impl Excerpt {
             return;
         }
         if self.first.len() < RECORDS_PER_PART {
-            return self.first.push(record.to_owned());
+            return self.first.push((line, record.to_owned()));
         }
 
-        self.later.push((hash, record.to_owned()));
+        self.later.push((line, record.to_owned()));
         if self.later.len() > RECORDS_PER_PART {
             self.zeros += 1;
             self.later
-                .retain(|(hash, _)| hash.leading_zeros() >= self.zeros);
+                .retain(|(line, _)| rng::mix(*line).leading_zeros() >= self.zeros);
         }
+    }
+
+    /// Returns the records in order, each with the number of its line.
+    pub fn records(&self) -> impl Iterator<Item = (u64, &str)> {
+        let records = self.first.iter().chain(&self.later);
+        records.map(|(line, record)| (*line, record.as_str()))
     }
 
     /// Returns the records as the lines of a file, or `None` if the file has no more than its start.
     pub fn to_text(&self) -> Option<String> {
-        let later = self.later.iter().map(|(_, record)| record);
-        let lines: Vec<&str> = self.first.iter().chain(later).map(String::as_str).collect();
+        let lines: Vec<&str> = self.records().map(|(_, record)| record).collect();
         (self.zeros > 0).then(|| lines.join("\n"))
     }
 }

@@ -3,7 +3,6 @@
 //! What the user states comes first, then the format of a known program, then the names of the fields, and last the
 //! three assumptions for a web server's log. If none of them decides, the file is refused with the key that would.
 
-mod calls;
 mod choice;
 mod commas;
 mod events;
@@ -65,19 +64,14 @@ fn choose_fields(
     };
     stated::assign(&mut choice, sample, config)?;
     events::keep_requests(sample, &mut choice, config);
-    let is_from_application = is_from_application(sample, choice.program);
-    if is_from_application {
-        calls::prefer_complete_path(sample, &mut choice);
+    if is_from_application(sample, choice.program) {
+        names::prefer_complete_path(sample, &mut choice);
     }
     names::assign(&mut choice, sample, config)?;
     if sample.syntax.is_text() {
         unnamed::assign(&mut choice, sample, config)?;
     } else {
         names::refuse_invalid_values(&choice, sample, config)?;
-    }
-
-    if is_from_application {
-        calls::refuse_two_kinds(sample, &choice)?;
     }
 
     let fields = &mut choice.fields;

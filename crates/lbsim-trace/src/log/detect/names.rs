@@ -59,6 +59,22 @@ pub fn assign(
     Ok(())
 }
 
+/// Chooses a field with a path that all requests of `sample` have, if only some have the field with the best name.
+pub fn prefer_complete_path(sample: &Sample<'_>, choice: &mut Choice) {
+    let mut named = find_named_columns(sample);
+    named.retain(|(_, meaning)| meaning.part == Part::Path);
+    let mut paths = named.iter().map(|(index, _)| &sample.columns[*index]);
+
+    let is_complete = |column: &Column| column.cells.len() == sample.records().len();
+    // A field such as `func` may only name the code that has written the line.
+    let has_paths = |column: &Column| column.holds_for_most(|value| value.contains('/'));
+    if paths.next().is_some_and(|best| !is_complete(best))
+        && let Some(other) = paths.find(|other| is_complete(other) && has_paths(other))
+    {
+        choice.assign_if_missing(Part::Path, other);
+    }
+}
+
 /// Returns the columns whose name is known and whose values fit it. The most reliable are first.
 pub fn find_named_columns(sample: &Sample<'_>) -> Vec<Named> {
     let columns = &sample.columns;
