@@ -15,6 +15,10 @@ use super::records::Place;
 const MESSAGE_NAMES: [&str; 3] = ["msg", "message", "event"];
 /// The names under which Serilog writes the template of that message.
 const TEMPLATE_NAMES: [&str; 2] = ["mt", "messagetemplate"];
+/// Parts of the names of fields that only the spans of a tracing system have.
+const SPAN_MARKS: [&str; 3] = ["attributes", "spanid", "traceid"];
+/// The messages with which pino-http logs a failure, even if the response has started with a 2xx.
+const FAILURE_MESSAGES: [&str; 2] = ["\"request aborted\"", "\"request errored\""];
 
 /// The named fields of some successful requests.
 #[derive(Default)]
@@ -26,17 +30,17 @@ struct Successes {
 }
 
 /// Fails if the successes among the `records` of an application's log are of two kinds. Each record comes with the number
-/// of its line in `file`. Failures do not count, because their message and their fields can describe the cause.
+/// of its line in `file`. Known failures do not count, because their message and their fields can describe the cause.
 pub fn refuse_two_kinds(
     log: &LogFormat,
     records: &[(u64, &str)],
     file: &str,
 ) -> Result<(), UserError> {
-    if !log.has_error_events || log.fields.main_duration().is_none() {
+    if !log.is_from_application || log.fields.main_duration().is_none() {
         return Ok(());
     }
     let successes = Successes::read(log, records);
-    let difference = successes.find_other_text();
+    let difference = successes.find_other_message();
     let Some((index, name)) = difference.or_else(|| successes.find_other_fields()) else {
         return Ok(());
     };
@@ -48,7 +52,7 @@ pub fn refuse_two_kinds(
         .with_note("one of the two lines may describe an outgoing call, and not a request")
         .with_help("remove any lines of outgoing calls, for example with grep")
         .with_help(format!(
-            "if both lines are requests, remove the field `{name}`"
+            "if both lines are successful requests, remove the field `{name}`"
         )))
 }
 
@@ -58,8 +62,8 @@ impl Successes {
         let mut successes = Self::default();
         for &(line, record) in records {
             let status = log.parse(record, &mut scratch, |entry| entry.status);
-            // pino-http logs this message with the status that the response would have had.
-            if !matches!(status, Ok(Some(200..300))) || record.contains("request aborted") {
+            let has_failed = FAILURE_MESSAGES.iter().any(|text| record.contains(text));
+            if has_failed || !matches!(status, Ok(Some(200..300))) {
                 continue;
             }
 
@@ -75,28 +79,24 @@ impl Successes {
     }
 
     /// Finds a request with another message or kind of span than the first. Returns its index, and the name of the field.
-    fn find_other_text(&self) -> Option<(usize, &str)> {
+    fn find_other_message(&self) -> Option<(usize, &str)> {
         let mut names = self.fields.keys().map(|name| normalize_name(name).0);
-        let has_spans =
-            names.any(|name| name.starts_with("attributes") || name.ends_with("spanid"));
+        let has_spans = names.any(|name| SPAN_MARKS.iter().any(|mark| name.contains(mark)));
 
         for (name, values) in &self.fields {
             let normalized = &*normalize_name(name).0;
-            let is_constant =
-                TEMPLATE_NAMES.contains(&normalized) || has_spans && normalized == "kind";
-            if !is_constant && !MESSAGE_NAMES.contains(&normalized) {
+            let is_message = MESSAGE_NAMES.contains(&normalized);
+            let is_kind = TEMPLATE_NAMES.contains(&normalized) || has_spans && normalized == "kind";
+            if !is_message && !is_kind {
                 continue;
             }
 
-            // A message with a digit or a slash can quote the request, so it counts as missing.
-            let quotes_request =
-                |text: &str| text.contains(|c: char| c.is_ascii_digit() || c == '/');
-            let read = |index| {
+            let find_kind = |index| {
                 values
                     .get(&index)
-                    .filter(|text| is_constant || !quotes_request(text))
+                    .filter(|text| is_kind || !may_quote_request(text))
             };
-            if let Some(index) = (1..self.lines.len()).find(|index| read(*index) != read(0)) {
+            if let Some(index) = (1..self.lines.len()).find(|it| find_kind(*it) != find_kind(0)) {
                 return Some((index, name));
             }
         }
@@ -123,6 +123,12 @@ impl Successes {
         }
         None
     }
+}
+
+/// Returns whether `message` may contain a number, a path or an action of Rails such as `#show`. Such a message varies
+/// between requests of one kind, so it counts as missing.
+fn may_quote_request(message: &str) -> bool {
+    message.contains(|c: char| c.is_ascii_digit() || c == '/' || c == '#')
 }
 
 #[cfg(test)]
@@ -218,6 +224,14 @@ mod tests {
                 r#""res":{"chunked":1}"#,
                 false,
             ),
+            (
+                r#""traceId":"a","kind":"SERVER""#,
+                200,
+                r#""traceId":"a","kind":"CLIENT""#,
+                true,
+            ),
+            (r#""msg":"Done #show""#, 200, r#""msg":"Done #edit""#, false),
+            (done, 200, r#""msg":"request errored""#, false),
             (r#""kind":"read""#, 200, r#""kind":"write""#, false),
             (r#""msg":"GET /a""#, 200, r#""msg":"took 5 ms""#, false),
             (done, 200, done, false),
