@@ -263,6 +263,15 @@ mod tests {
     }
 
     #[test]
+    fn calls_are_found_although_their_lines_are_long() {
+        let call = format!(r#"{REQUEST},"msg":"call","body":"{}""#, "x".repeat(9_000));
+        let line = summarize(&[(9, REQUEST), (1, &call)])
+            .expect_err("two kinds")
+            .line();
+        assert_eq!(line, Some(10));
+    }
+
+    #[test]
     fn a_duration_of_another_event_does_not_replace_the_requests() {
         let fields = [(9, r#""status":200,"path":"/a""#), (2, r#""took_ms":5"#)];
         let error = summarize(&fields).expect_err("no line has both");
