@@ -15,7 +15,7 @@ use super::records::Place;
 const MESSAGE_NAMES: [&str; 3] = ["msg", "message", "event"];
 /// The names under which Serilog writes the template of that message.
 const TEMPLATE_NAMES: [&str; 2] = ["mt", "messagetemplate"];
-/// Parts of the names of fields that only the spans of a tracing system have.
+/// A field `kind` is the kind of a span only if the name of some field contains one of these words.
 const SPAN_MARKS: [&str; 3] = ["attributes", "spanid", "traceid"];
 /// The messages with which pino-http logs a failure, even if the response has started with a 2xx.
 const FAILURE_MESSAGES: [&str; 2] = ["\"request aborted\"", "\"request errored\""];
@@ -103,8 +103,8 @@ impl Successes {
         None
     }
 
-    /// Finds two fields of which each request has exactly one. Returns the index of a request with another of these fields
-    /// than the first request, and the name of that field.
+    /// Looks for two fields that divide the requests: each request has one of the fields, and never both. Returns the
+    /// index of a request whose field the first request lacks, and the name of that field.
     fn find_other_fields(&self) -> Option<(usize, &str)> {
         let mut name_by_indices = BTreeMap::new();
         for (name, values) in &self.fields {
