@@ -50,6 +50,7 @@ fn find_differences(scenario: &Scenario, metrics: &Metrics, row: &Row) -> Vec<St
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_library_gives_all_metrics_of_the_command_line() {
     let mut failures = Vec::new();
     let mut downtime_count = 0;

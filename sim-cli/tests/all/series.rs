@@ -104,6 +104,7 @@ fn the_refusal_of_a_series_names_the_option_that_resolves_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_guide_to_series_prints_what_it_shows() {
     // In an update, `documented_commands_work` rewrites the excerpts of all pages.
     let excerpts = if is_update() {

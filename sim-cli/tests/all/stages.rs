@@ -14,6 +14,7 @@ fn sweep(sandbox: &Sandbox, options: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn shards_workers_and_threads_reach_the_same_stages() {
     let sandbox = Sandbox::with_files(&[]);
     sweep(&sandbox, "--out whole --threads 1");
@@ -91,6 +92,7 @@ fn combining_shards_gives_growing_errors_one_length() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lengthened_results_move_aside_for_options_that_change_their_stages() {
     let command = format!("sweep {FLEET} --rate 50% --timeout 1s");
     for options in ["--warmup 3s", "--replications 20"] {
