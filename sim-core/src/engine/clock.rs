@@ -42,6 +42,16 @@ impl DueWork {
     pub(crate) const REQUESTS: Self = Self(1 << 8);
     /// All kinds of work.
     pub(crate) const ALL: Self = Self((1 << 9) - 1);
+    /// The work that makes a step too costly for
+    /// [`take_cheap_steps`](super::systems::event_loop::cheap_steps::take_cheap_steps).
+    pub(crate) const COSTLY: Self = Self(
+        Self::ALL.0
+            & !(Self::HEARTBEATS.0
+                | Self::ARRIVALS.0
+                | Self::GOSSIP.0
+                | Self::HERDING.0
+                | Self::REQUESTS.0),
+    );
 
     /// Returns whether this set contains any of `work`.
     pub(crate) const fn has(self, work: Self) -> bool {
@@ -186,6 +196,12 @@ pub struct Clock {
     pub(crate) has_waiting_requests: bool,
     /// Whether the measurement window is over, so that any request event can end the run.
     is_draining: bool,
+    /// How often the clock has advanced.
+    #[cfg(test)]
+    pub(crate) jumps: u32,
+    /// The most time by which [`Self::now_ns`] has advanced at once.
+    #[cfg(test)]
+    pub(crate) longest_jump_ns: Nanos,
 }
 
 impl Clock {
@@ -218,6 +234,10 @@ impl Clock {
             settled_quantum: settling_quanta.unwrap_or(0),
             has_waiting_requests: false,
             is_draining: false,
+            #[cfg(test)]
+            jumps: 0,
+            #[cfg(test)]
+            longest_jump_ns: 0,
         }
     }
 
@@ -360,6 +380,13 @@ impl Clock {
         self.due
     }
 
+    /// Returns whether `work` is due in the current tick, and removes it, because the caller does it.
+    pub(crate) const fn take_work(&mut self, work: DueWork) -> bool {
+        let is_due = self.due.has(work);
+        self.due.0 &= !work.0;
+        is_due
+    }
+
     /// Returns whether a request event comes before any other work.
     pub(crate) fn are_requests_next(&self) -> bool {
         self.next_requests_tick < self.next_due_tick()
@@ -417,6 +444,8 @@ impl Clock {
             self.control_at(end_quantum.max(self.quantum + 1));
         }
 
+        #[cfg(test)]
+        let previous_ns = self.now_ns();
         self.tick = self.next_tick();
         self.quantum = self.tick / self.ticks_per_quantum;
         self.is_boundary = self.quantum * self.ticks_per_quantum == self.tick;
@@ -437,6 +466,11 @@ impl Clock {
         let is_finished = self.is_boundary
             && self.engine_ns() > params.window_end_ns
             && (self.engine_ns() >= params.limit_ns || is_done());
+        #[cfg(test)]
+        if !is_finished {
+            self.jumps += 1;
+            self.longest_jump_ns = self.longest_jump_ns.max(self.now_ns() - previous_ns);
+        }
         NextTick {
             start_ns: self.engine_ns(),
             work: self.due,

@@ -40,16 +40,40 @@ fn behavior_cases_have_the_same_results_if_all_systems_run() {
 /// makes eight fetches per heartbeat. Running all systems would make 24.
 #[test]
 fn a_heartbeat_runs_only_the_systems_that_send_and_merge_it() {
+    // Sessions rule out the cheap steps, and add two fetches to each step.
+    let sessions = "workload.sessions.count = 9";
     for (changes, limit) in [
-        ("balancers.count = 2", 90_000),
+        (sessions, 130_000),
         // This fleet processes its requests in batches.
         ("balancers.count = 129", 90_000),
         // Half of the heartbeats take only three fetches, because their servers are down. Watching these
         // servers in each step would add 30,000.
-        ("faults = [{ at = '1s', crash.servers = '0..5' }]", 70_000),
+        (
+            "balancers.count = 129\nfaults = [{ at = '1s', crash.servers = '0..5' }]",
+            70_000,
+        ),
     ] {
         let fetches = run_idle(&format!("heartbeat.jitter = 0.1\n{changes}")).fetches;
         assert!(fetches < limit, "{changes}: {fetches} fetches");
+    }
+}
+
+/// Each series of 64 cheap steps takes about five fetches, and so does each of the 100 CPU seconds. If the 1,000
+/// intervals of herding or the gossip left the series, they would add at least three fetches each.
+#[test]
+fn a_small_fleet_fetches_its_systems_once_for_many_steps() {
+    for changes in [
+        "heartbeat.jitter = 0.1",
+        "heartbeat.jitter = 0.1\nfaults = [{ at = '1s', crash.servers = '0..5' }]",
+        "design = 'gossip'",
+        "design = 'monitors'\nbalancers.count = 5",
+    ] {
+        let ObservedRun { steps, fetches, .. } = run_idle(changes);
+        assert!(steps > 10_000, "{changes}: {steps} steps");
+        assert!(
+            fetches < 2_000 + steps / 12,
+            "{changes}: {fetches} fetches in {steps} steps"
+        );
     }
 }
 
