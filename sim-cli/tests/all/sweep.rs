@@ -235,3 +235,25 @@ fn the_goodput_is_at_most_what_the_cores_of_the_load_balancers_can_pass() {
     assert_eq!(points[0]["goodput_per_s"], "500.0");
     assert!((number(&points[1], "goodput_per_s") - 1_000.0).abs() < 50.0);
 }
+
+/// `least_connections` reads no heartbeats, so they cannot change its latency.
+#[test]
+fn each_design_has_the_same_latency_without_heartbeats() {
+    let file = "design = 'subsets'\npolicy = 'least_connections'\nbalancers.count = 8\n\
+        workload.arrivals.poisson.rate = '80%'\n\
+        servers = [{ count = 100, concurrency = 1, service_time = '20ms' }]";
+    let sandbox = Sandbox::with_files(&[("fleet.toml", file)]);
+    sandbox.run_quietly(
+        "sweep fleet.toml --design broadcast,subsets --heartbeat 100ms,off --duration 4s --replications 1 --out out",
+    );
+
+    let points = sandbox.table("out/points.csv");
+    let p99s_ms = |design: &str| -> Vec<&str> {
+        let chosen = points.iter().filter(|point| point["design"] == design);
+        chosen.map(|point| &*point["latency_ms_p99"]).collect()
+    };
+    let [broadcast, subsets] = ["broadcast", "subsets"].map(p99s_ms);
+    assert_eq!(subsets[0], subsets[1]);
+    assert_eq!(broadcast[0], broadcast[1]);
+    assert_ne!(subsets[1], broadcast[1]);
+}

@@ -216,6 +216,15 @@ impl Scenario {
         )
     }
 
+    /// Returns whether a fault can affect a load balancer, or the messages between load balancers.
+    pub(crate) fn can_disturb_membership(&self) -> bool {
+        let disturbs = |(index, fault): (usize, &Fault)| match &fault.kind {
+            FaultKind::Network { network } => network.peers(self, index).is_some(),
+            kind => kind.targets_nodes(),
+        };
+        self.accepts_faults || self.faults.iter().enumerate().any(disturbs)
+    }
+
     /// Returns when the fault at `index` is undone, or `Nanos::MAX` if it never is. A restart ends with its
     /// last batch.
     pub fn fault_end_ns(&self, index: usize) -> Nanos {

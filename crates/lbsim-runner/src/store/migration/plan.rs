@@ -116,6 +116,12 @@ pub(super) fn reconstruct(
             earlier_times.restore(&point)
         };
         let mut scenario = restore(&mut point, earlier);
+        for other in start_up::vary_subsets(&sweep, &planned) {
+            let other = restore(&mut planned.clone(), other);
+            if !has_runs(&scenario) && has_runs(&other) {
+                scenario = other;
+            }
+        }
 
         let mut id = None;
         if let Some(runs) = rows.remove(&number) {

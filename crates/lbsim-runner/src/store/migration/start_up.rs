@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use sim_core::config::Scenario;
+use sim_core::settings::overrides::UNSET;
 use sim_core::util::time::{Nanos, SECOND};
 
 use crate::plan::PlannedPoint;
-use crate::study::{Assignment, FAULTS, POLICY, assign};
+use crate::study::{Assignment, DESIGN, FAULTS, POLICY, assign};
 use crate::sweep::Sweep;
 
 /// A default run with pods is at most this much shorter than in 0.1.0, where each batch of a restart waited for the
@@ -142,20 +143,28 @@ pub(super) fn resolve_with_times(
 }
 
 /// Lists `scenario`, which is that of `point`, with each other default duration that it can have had, the nearest first. The
-/// list is empty unless the duration is a default that pods have changed, through their probes and their shutdown.
+/// list is empty unless the duration is a default that has changed. Pods have changed it through their probes and their
+/// shutdown. In addition, a run with any fault used to outlast twice the detection time of the membership protocol.
 pub(super) fn vary_duration<'s>(
     sweep: &'s Sweep,
     point: &'s PlannedPoint,
     scenario: &Scenario,
 ) -> impl Iterator<Item = Scenario> + use<'s> {
-    let mut points = sweep.plan.points.iter();
-    let has_pods = points.any(|other| other.scenario().has_pods());
+    let scenarios = || sweep.plan.points.iter().map(PlannedPoint::scenario);
+    let has_pods = scenarios().any(|other| other.has_pods());
+    let faulty = scenarios().filter(|other| !other.faults.is_empty());
+    let membership_ns = faulty
+        .filter_map(|other| other.membership_detection_ns())
+        .max();
+    let has_changed = has_pods || membership_ns.is_some();
+
     let mut times = vec![assign("warmup", format!("{}ns", scenario.warmup_ns))];
     let mut durations_s = Vec::new();
-    if has_pods && !sweep.kind.is_league() && !sweep.document(point).has("duration") {
+    if has_changed && !sweep.kind.is_league() && !sweep.document(point).has("duration") {
         times.extend(sweep.document(point).pin_fault_starts(point.scenario()));
         let current_s = scenario.duration_ns / SECOND;
-        durations_s.extend(1..=current_s + MAX_SHORTENING_S);
+        let membership_s = membership_ns.unwrap_or(0).div_ceil(SECOND);
+        durations_s.extend(1..=current_s + MAX_SHORTENING_S + 2 * membership_s);
         durations_s.sort_by_key(|seconds| seconds.abs_diff(current_s));
     }
 
@@ -168,6 +177,20 @@ pub(super) fn vary_duration<'s>(
             point.position,
         )
     })
+}
+
+/// Lists the scenarios that `point` can have had, if it has the design `subsets` and no heartbeats. These two settings used
+/// to contradict each other, so one of them was left out.
+pub(super) fn vary_subsets(sweep: &Sweep, point: &PlannedPoint) -> Vec<Scenario> {
+    let scenario = point.scenario();
+    if scenario.subset.is_none() || scenario.heartbeat.is_on {
+        return Vec::new();
+    }
+    let without = |key| resolve(sweep, point, vec![assign(key, UNSET)], point.position);
+    [DESIGN, "heartbeat", "heartbeat.periodic"]
+        .into_iter()
+        .filter_map(without)
+        .collect()
 }
 
 /// Resolves the file of `point` with `changes`, and returns the scenario of the policy at `position`.
@@ -242,10 +265,29 @@ mod tests {
     }
 
     #[test]
-    fn only_the_default_duration_of_a_sweep_with_pods_is_varied() {
+    fn subsets_without_heartbeats_have_lacked_one_of_these_settings() {
+        for (heartbeat, expected) in [("off", &[(false, false), (true, true)][..]), ("on", &[])] {
+            let inputs = Inputs {
+                scenario: format!(
+                    "design = 'subsets'\nheartbeat = '{heartbeat}'\nworkload.arrivals.poisson.rate = '50/s'\n\
+                     servers = [{{ count = 6, concurrency = 4, service_time = '20ms' }}]"
+                ),
+                ..Inputs::default()
+            };
+            let sweep = Sweep::restore(inputs, Loader::default()).expect("valid");
+            let others = vary_subsets(&sweep, &sweep.plan.points[0]).into_iter();
+            let settings = others.map(|it| (it.subset.is_some(), it.heartbeat.is_on));
+            assert_eq!(settings.take(2).collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn only_the_default_duration_of_a_sweep_with_pods_or_membership_is_varied() {
         for (keys, expected_offsets_s) in [
             ("policy = ['haproxy', 'istio']", &[0, -1, 1][..]),
             ("policy = 'haproxy'", &[]),
+            ("design = 'gossip'\nbalancers.count = 2", &[0, -1, 1]),
+            ("design = 'subsets'\nbalancers.count = 2", &[]),
             ("policy = 'istio'\nduration = '200s'", &[]),
         ] {
             let inputs = Inputs {

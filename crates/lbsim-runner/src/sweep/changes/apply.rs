@@ -23,7 +23,7 @@ use super::unused_tables::{find_replaced_proxy, find_stated, is_replaced_by_heir
 use super::{Change, Changes, SET, is_unset};
 use crate::study::audit::IgnoredKey;
 use crate::study::leaves::list_leaves;
-use crate::study::{DESIGN, Document, POLICY};
+use crate::study::{DESIGN, Document, POLICY, assign};
 
 impl Changes {
     /// Applies the changes to a copy of `scenario` for one point of the sweep, and resolves their
@@ -42,6 +42,11 @@ impl Changes {
         loop {
             let Contradiction { undone, cause } = match point.apply(scenario) {
                 Ok(mut applied) => {
+                    // The point bears the name of the design that was left out, so it must not get the file's design.
+                    let is_design = |conflict: &Conflict| self.0[conflict.loser].key == DESIGN;
+                    if left_out.iter().any(is_design) && applied.document.has(DESIGN) {
+                        applied.document.set([assign(DESIGN, UNSET)]);
+                    }
                     applied.left_out.extend(left_out);
                     return applied;
                 }
