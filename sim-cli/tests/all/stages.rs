@@ -146,3 +146,21 @@ fn a_fleet_that_is_nearly_full_after_a_fault_runs_longer() {
     assert!(number(&open, "duration_s") >= 4.0 * number(&fixed, "duration_s"));
     assert_eq!(open["warmup_s"], fixed["warmup_s"]);
 }
+
+/// A crash hits the herd of these load balancers in some runs and not in others, so it needs more runs.
+#[test]
+fn runs_without_a_baseline_of_their_own_are_saved_and_sent_to_workers() {
+    let command =
+        "sweep --servers 12 --balancers 16 --policy lowest_latency --fault crash --duration 12s";
+    let sandbox = Sandbox::with_files(&[]);
+    let screen = sandbox.stdout(&format!("{command} --out whole"));
+    let runs = sandbox.table("whole/runs.csv");
+    let compared = runs.iter().filter(|run| !run["baseline_errors"].is_empty());
+    assert!((5..=runs.len() / 2).contains(&compared.count()), "{screen}");
+    assert_eq!(sandbox.stdout("sweep whole"), screen);
+
+    let mut far = sandbox.command(&format!("{command} --quiet --out far"));
+    far.env("LBSIM", env!("CARGO_BIN_EXE_lbsim"));
+    assert_eq!(run(far.args(["--via", "\"$LBSIM\" work"])), SILENT);
+    assert!(sandbox.results("far") == sandbox.results("whole"));
+}

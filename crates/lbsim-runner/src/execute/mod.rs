@@ -88,7 +88,7 @@ impl Executor {
 
         let mut bytes = 0_u64;
         for (number, spec) in (0..).zip(plan.all_specs()) {
-            let runs = plan.count_runs_of(number).into();
+            let runs = plan.count_runs_of(number);
             bytes = bytes.saturating_add(spec.job.retained_bytes.saturating_mul(runs));
         }
         if bytes <= self.memory_bytes {

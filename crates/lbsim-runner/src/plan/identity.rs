@@ -81,10 +81,15 @@ impl fmt::Display for Build {
 /// Returns the ID under which the runs of `scenario` are stored. `trace` is the digest of the
 /// scenario's trace file, or `None` if the scenario replays no trace.
 pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
+    scenario_id_under(ENGINE, scenario, trace)
+}
+
+/// Returns the [`scenario_id`] of the build with this `engine`, if that build has the same layout of a scenario.
+pub(super) fn scenario_id_under(engine: &str, scenario: &Scenario, trace: Option<&str>) -> String {
     let binary = scenario
         .has_custom_code()
         .then(|| LazyLock::force(&BINARY_DIGEST));
-    value_digest(&(ENGINE, canonicalize(scenario), trace, binary))
+    value_digest(&(engine, canonicalize(scenario), trace, binary))
 }
 
 /// Returns `scenario` with a fixed value for each setting that does not affect its results.

@@ -1,15 +1,13 @@
 //! The stages of a point. The **first stage** has the times and the runs of the point's settings. [`crate::settle`] adds
 //! further stages, such as longer runs or more runs.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 use sim_core::config::{Arrivals, PolicyConfig, Scenario, StatedWithDuration};
+use sim_core::model::slo_limit::SloLimit;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
-use super::{Keep, Plan, PlannedPoint, RunId, RunSpec, identity};
+use super::{Plan, PlannedPoint, RunId};
 
 /// Some runs of one scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,14 +16,67 @@ pub struct Stage {
     pub spec: u32,
     /// The number of runs. An earlier stage with the same scenario has the first of these runs.
     pub replications: u32,
+    /// The runs that have no baseline of their own, although the scenario needs one.
+    pub sharing: Option<SharingRuns>,
+}
+
+/// The runs of a [`Stage`] that share the default limit on the p99 of its first runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharingRuns {
+    /// The number of the scenario that states this limit, and is otherwise that of the stage.
+    pub spec: u32,
+    /// The runs that simulate that scenario.
+    pub replications: ReplicationSet,
+}
+
+/// A set of the numbers of replications, each of which is below [`Self::CAPACITY`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicationSet(u128);
+
+impl ReplicationSet {
+    /// The number of replications that a set can hold.
+    pub const CAPACITY: u32 = u128::BITS;
+
+    /// Returns whether the set contains `replication`.
+    pub const fn contains(self, replication: u32) -> bool {
+        replication < Self::CAPACITY && self.0 >> replication & 1 == 1
+    }
+
+    /// Returns the replications in ascending order.
+    pub fn iter(self) -> impl Iterator<Item = u32> {
+        (0..Self::CAPACITY).filter(move |replication| self.contains(*replication))
+    }
+}
+
+/// Leaves out the replications beyond the capacity.
+impl FromIterator<u32> for ReplicationSet {
+    fn from_iter<I: IntoIterator<Item = u32>>(replications: I) -> Self {
+        let mut bits = 0;
+        for replication in replications {
+            bits |= 1_u128.unbounded_shl(replication);
+        }
+        Self(bits)
+    }
 }
 
 impl Stage {
-    /// Returns the runs of this stage.
+    /// Returns the stage in which all `replications` simulate the scenario with the number `spec`.
+    pub const fn new(spec: u32, replications: u32) -> Self {
+        Self {
+            spec,
+            replications,
+            sharing: None,
+        }
+    }
+
+    /// Returns the runs of this stage, in the order of their replications.
     pub fn run_ids(self) -> impl Iterator<Item = RunId> {
-        (0..self.replications).map(move |replication| RunId {
-            spec: self.spec,
-            replication,
+        (0..self.replications).map(move |replication| {
+            let spec = match self.sharing {
+                Some(sharing) if sharing.replications.contains(replication) => sharing.spec,
+                _ => self.spec,
+            };
+            RunId { spec, replication }
         })
     }
 }
@@ -86,6 +137,8 @@ pub struct StageSettings {
     pub workers: Option<u32>,
     /// See [`Scenario::always_has_baseline`].
     pub always_has_baseline: bool,
+    /// A fixed limit on the p99, which takes the place of a default one. `None` keeps the limits of the first stage.
+    pub p99_limit_ns: Option<Nanos>,
 }
 
 impl StageSettings {
@@ -99,6 +152,10 @@ impl StageSettings {
             policy: policies.find(|policy| policy.config() == scenario.policy),
             workers: (workers.len() == 1).then(|| workers[0]),
             always_has_baseline: scenario.always_has_baseline,
+            p99_limit_ns: match scenario.measured_limits.last() {
+                Some(limit) if !scenario.has_default_p99_limit => limit.p99_limit_ns(),
+                _ => None,
+            },
         }
     }
 }
@@ -125,35 +182,6 @@ pub enum Settling {
     OutOfBudget,
 }
 
-/// The stages of a plan after the first.
-#[derive(Clone, Debug, Default)]
-pub struct LaterStages {
-    /// The scenarios that no first stage has. Their numbers follow those of [`Plan::specs`].
-    specs: Vec<RunSpec>,
-    /// The number of every scenario of the plan, by its ID. Empty until the first stage is added.
-    spec_by_id: BTreeMap<String, u32>,
-    /// The number of runs of each scenario that a later stage has.
-    replications_by_spec: BTreeMap<u32, u32>,
-    by_point: BTreeMap<usize, Vec<Stage>>,
-    /// A point without an entry is [`Settling::Fixed`].
-    pub(crate) settling_by_point: BTreeMap<usize, Settling>,
-    /// The size of the stage that has confirmed the verdict of a point, or has overturned it.
-    pub(crate) confirmation_by_point: BTreeMap<usize, StageSize>,
-}
-
-impl LaterStages {
-    /// Returns the later stages of a point, in the order in which they were added.
-    pub fn of_point(&self, point: usize) -> &[Stage] {
-        self.by_point.get(&point).map_or(&[], Vec::as_slice)
-    }
-
-    /// Returns why a point has no further stage.
-    pub fn settling(&self, point: usize) -> Settling {
-        let settling = self.settling_by_point.get(&point);
-        settling.copied().unwrap_or_default()
-    }
-}
-
 impl PlannedPoint {
     /// Returns whether the user has set `key` for this point.
     pub(crate) fn states(&self, key: &str) -> bool {
@@ -165,6 +193,13 @@ impl PlannedPoint {
     pub(crate) fn vary(&self, settings: StageSettings) -> Option<Scenario> {
         let mut scenario = Scenario::clone(self.scenario());
         scenario.always_has_baseline = settings.always_has_baseline;
+        if scenario.has_default_p99_limit
+            && let Some(limit_ns) = settings.p99_limit_ns
+        {
+            scenario.has_default_p99_limit = false;
+            let limit = SloLimit::percentile(0.99, limit_ns);
+            scenario.measured_limits.push(limit);
+        }
         scenario.move_faults_to(settings.first_fault_ns);
         if let Some(policy) = settings.policy {
             scenario.policy = policy.config();
@@ -235,13 +270,7 @@ impl Plan {
 
     /// Returns the first stage of each point.
     pub fn first_stages(&self) -> Vec<Stage> {
-        let mut stages = vec![
-            Stage {
-                spec: 0,
-                replications: self.replications,
-            };
-            self.points.len()
-        ];
+        let mut stages = vec![Stage::new(0, self.replications); self.points.len()];
         for (number, spec) in (0..).zip(&self.specs) {
             for &point in &spec.points {
                 stages[point].spec = number;
@@ -265,77 +294,5 @@ impl Plan {
             }
         }
         found
-    }
-
-    /// Returns the scenarios of all stages, in the order of their numbers.
-    pub fn all_specs(&self) -> impl Iterator<Item = &RunSpec> {
-        self.specs.iter().chain(&self.later.specs)
-    }
-
-    /// Returns the scenario with this `number`.
-    pub fn numbered_spec(&self, number: u32) -> &RunSpec {
-        match (number as usize).checked_sub(self.specs.len()) {
-            Some(index) => &self.later.specs[index],
-            None => &self.specs[number as usize],
-        }
-    }
-
-    /// Returns the most runs that any stage has of the scenario with this `number`.
-    pub(crate) fn count_runs_of(&self, number: u32) -> u32 {
-        let later = self.later.replications_by_spec.get(&number);
-        later.copied().unwrap_or(0).max(self.replications)
-    }
-
-    /// Adds a stage with these `settings` to `point`, whose first stage is `first`. Returns `None` if they are invalid.
-    pub(crate) fn add_stage(
-        &mut self,
-        point: usize,
-        first: Stage,
-        settings: StageSettings,
-    ) -> Option<Stage> {
-        let replications = settings.size.replications;
-        let mut spec = self.numbered_spec(first.spec).clone();
-        if StageSettings::new(&spec.scenario, replications) != settings {
-            let scenario = Arc::new(self.points[point].vary(settings)?);
-            // The ID of the first stage covers the content of a log.
-            let is_log = matches!(scenario.workload.arrivals, Arrivals::Trace(_));
-            let log = is_log.then(|| Keep::Metrics.trim_id(&spec.id));
-            spec = RunSpec::new(
-                &identity::scenario_id(&scenario, log),
-                &scenario,
-                self.needs,
-            );
-        }
-        Some(self.push_stage(point, spec, replications))
-    }
-
-    /// Adds a stage with this many `replications` of `spec` to `point`.
-    pub(crate) fn push_stage(&mut self, point: usize, spec: RunSpec, replications: u32) -> Stage {
-        let later = &mut self.later;
-        if later.spec_by_id.is_empty() {
-            let ids = self.specs.iter().map(|spec| spec.id.clone());
-            later.spec_by_id = ids.zip(0..).collect();
-        }
-
-        let next_number = (self.specs.len() + later.specs.len()) as u32;
-        let number = *later
-            .spec_by_id
-            .entry(spec.id.clone())
-            .or_insert(next_number);
-        if number == next_number {
-            later.specs.push(RunSpec {
-                points: vec![point],
-                ..spec
-            });
-        }
-
-        let most = later.replications_by_spec.entry(number).or_default();
-        *most = replications.max(*most);
-        let stage = Stage {
-            spec: number,
-            replications,
-        };
-        later.by_point.entry(point).or_default().push(stage);
-        stage
     }
 }

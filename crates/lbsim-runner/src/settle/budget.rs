@@ -2,18 +2,83 @@
 
 use std::collections::BTreeMap;
 
-use sim_core::config::Scenario;
-use sim_core::util::time::SECOND;
+use sim_core::config::{Arrivals, Scenario};
+use sim_core::util::time::{MICROSECOND, SECOND};
 
 use super::Stages;
-use crate::plan::{Job, StageSettings};
+use super::logs::MAX_TRIALS;
+use crate::plan::{Job, Plan, PlannedPoint, StageSettings};
 use crate::results::Point;
 
 /// The estimated CPU time of all later stages of one point.
 pub(super) const BUDGET_NS: u64 = 8 * SECOND;
-/// With an incident, the budget is at least this many times the first stage, because a large fleet needs as many runs
-/// as a small one.
-const INCIDENT_BUDGET_FACTOR: u64 = 8;
+/// The budget is at least this many times the first stage, because a large fleet needs as many runs as a small one, and
+/// takes even longer to leave its start behind.
+const BUDGET_FACTOR: u64 = 8;
+/// Stages that use up the budget exactly may exceed it by this much, because their estimates are rounded.
+const ROUNDING_NS: u64 = MICROSECOND;
+
+/// The estimated CPU time of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CpuEstimate {
+    /// The time of the first stage.
+    pub first_stage_ns: u64,
+    /// The most time that all stages together can take.
+    pub max_ns: u64,
+}
+
+impl CpuEstimate {
+    /// Estimates the time of `plan`, which has only its first stage.
+    pub fn new(plan: &Plan) -> Self {
+        let mut first_stage_ns = 0_u64;
+        let mut max_ns = 0_u64;
+        for spec in &plan.specs {
+            let first_ns = spec.job.cost_ns.saturating_mul(plan.replications.into());
+            let points = spec.points.iter().map(|index| &plan.points[*index]);
+            let totals_ns = points.map(|point| estimate_max_ns(plan, point, first_ns));
+            first_stage_ns = first_stage_ns.saturating_add(first_ns);
+            max_ns = max_ns.saturating_add(totals_ns.max().unwrap_or(first_ns));
+        }
+        Self {
+            first_stage_ns,
+            max_ns,
+        }
+    }
+}
+
+/// Returns the most time that all stages of `point` can take, if the first takes `first_ns`.
+fn estimate_max_ns(plan: &Plan, point: &PlannedPoint, first_ns: u64) -> u64 {
+    if !plan.needs.settles {
+        return first_ns;
+    }
+
+    let scenario = point.scenario();
+    let mut later_ns = 0;
+    if plan.can_grow(point) {
+        later_ns = find_budget_ns(first_ns);
+    } else if matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
+        later_ns = first_ns.saturating_mul(MAX_TRIALS);
+    }
+    let total_ns = first_ns.saturating_add(later_ns);
+
+    // The budget does not cover the runs that are repeated with their baseline.
+    if scenario.incident().is_none() || scenario.has_changing_traffic() {
+        total_ns
+    } else if scenario.needs_baseline() {
+        // Runs that have shared a limit have taken half as long as their repetition.
+        total_ns.saturating_add(later_ns / 2)
+    } else if point.study.has_slo() {
+        // Repeating all runs with a baseline takes twice as long as they have taken.
+        total_ns.saturating_mul(1 + 2)
+    } else {
+        total_ns
+    }
+}
+
+/// Returns the budget of a point whose first stage takes `first_ns`.
+fn find_budget_ns(first_ns: u64) -> u64 {
+    BUDGET_NS.max(first_ns.saturating_mul(BUDGET_FACTOR))
+}
 
 impl<E> Stages<'_, E> {
     /// Returns the estimated work that further stages of a point may take.
@@ -22,18 +87,13 @@ impl<E> Stages<'_, E> {
         let first = self.first[index];
         let first_ns = estimate_cost_ns(scenario(first.spec), first.replications);
 
-        let mut budget_ns = BUDGET_NS;
-        if scenario(first.spec).incident().is_some() {
-            budget_ns = budget_ns.max(first_ns.saturating_mul(INCIDENT_BUDGET_FACTOR));
-        }
-
-        // The stages of one scenario share their first runs.
+        // The stages of one scenario share their first runs. A run that shares a limit counts as if it had its baseline.
         let mut runs_by_spec = BTreeMap::new();
         for stage in self.list(index) {
             let runs = runs_by_spec.entry(stage.spec).or_default();
             *runs = stage.replications.max(*runs);
         }
-        let mut remaining_ns = budget_ns.saturating_add(first_ns);
+        let mut remaining_ns = find_budget_ns(first_ns).saturating_add(first_ns);
         for (spec, runs) in runs_by_spec {
             remaining_ns = remaining_ns.saturating_sub(estimate_cost_ns(scenario(spec), runs));
         }
@@ -44,7 +104,9 @@ impl<E> Stages<'_, E> {
     pub(super) fn fits(&self, index: usize, settings: StageSettings, budget_ns: u64) -> bool {
         let scenario = self.plan.points[index].vary(settings);
         let runs = settings.size.replications;
-        scenario.is_some_and(|scenario| estimate_cost_ns(&scenario, runs) <= budget_ns)
+        scenario.is_some_and(|scenario| {
+            estimate_cost_ns(&scenario, runs) <= budget_ns.saturating_add(ROUNDING_NS)
+        })
     }
 
     /// Returns `settings` with as many runs as `budget_ns` pays for, up to a total of `max_runs`. Returns `None` unless

@@ -1,9 +1,8 @@
 //! Tests a verdict before it passes. A short run shows neither a queue that fills slowly nor an outage that recurs, and five
 //! runs often overlook a collapse.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use sim_core::metrics::MetricId;
 use sim_core::util::time::SECOND;
 
 use super::budget::BUDGET_NS;
@@ -47,7 +46,7 @@ impl<E> Stages<'_, E> {
         if indices.is_empty() {
             return Ok(());
         }
-        self.add_baselines(&indices)?;
+        self.excuse_usual_bursts(&indices)?;
         let Some(search) = self.find_search() else {
             return self.confirm(indices);
         };
@@ -63,21 +62,6 @@ impl<E> Stages<'_, E> {
             tried.extend(&next);
             self.confirm(next)?;
         }
-        Ok(())
-    }
-
-    /// Repeats the runs of these points with a baseline, if their usual bursts may be the only cause of a miss. The
-    /// budget does not apply, because bursts make the results noisy, and so have often used it up already.
-    fn add_baselines(&mut self, indices: &[usize]) -> Result<(), E> {
-        let mut wanted = Vec::new();
-        for &index in indices {
-            if let Some(point) = self.collect(index).filter(may_miss_by_usual_bursts) {
-                let mut settings = point.stage_settings();
-                settings.always_has_baseline = true;
-                wanted.push((index, settings));
-            }
-        }
-        self.run(wanted)?;
         Ok(())
     }
 
@@ -111,18 +95,18 @@ impl<E> Stages<'_, E> {
     /// Gives each of these points the stage that tests its verdict, if it needs one and can afford it.
     fn confirm(&mut self, indices: Vec<usize>) -> Result<(), E> {
         let mut wanted = Vec::new();
+        let mut earlier_by_point = BTreeMap::new();
         for index in indices {
             if let Some(settings) = self.find_confirmation(index) {
                 wanted.push((index, settings));
-                let sizes = &mut self.plan.later.confirmation_by_point;
-                sizes.insert(index, settings.size);
+                earlier_by_point.insert(index, (self.list(index), settings.size));
             }
         }
 
         let mut changed = Vec::new();
         for index in self.run(wanted)? {
-            let stages = self.list(index);
-            let earlier = &stages[..stages.len() - 1];
+            let (earlier, size) = &earlier_by_point[&index];
+            self.plan.later.confirmation_by_point.insert(index, *size);
             if let Some(before) = self.collect_after(index, earlier)
                 && let Some(after) = self.collect(index)
                 && only_adds_to_totals(&before, &after)
@@ -149,7 +133,7 @@ impl<E> Stages<'_, E> {
         let budget_ns = self.find_remaining_budget_ns(index).min(BUDGET_NS);
         let scenario = &point.scenario;
         let mut previous = point.stage_settings();
-        previous.always_has_baseline |= scenario.incident().is_some() && !scenario.needs_baseline();
+        previous.always_has_baseline |= point.lacks_baseline();
         if growth == Growth::MoreRuns {
             return self.add_runs((index, &point), previous, MAX_RUNS, budget_ns);
         }
@@ -186,7 +170,7 @@ impl<E> Stages<'_, E> {
 
 /// Lists the limits that `point` fails, and that further runs would not make it meet. A miss is final, unless its cause is
 /// queues that must level off.
-fn list_final_failures(point: &Point) -> Vec<Limit> {
+pub(super) fn list_final_failures(point: &Point) -> Vec<Limit> {
     let is_final = |(limit, verdict): &(Limit, SloVerdict)| match limit {
         Limit::SteadyQueues if !point.scenario.is_at_capacity() => false,
         Limit::Distrusted(distrust) => *distrust != Distrust::FewRequests,
@@ -196,22 +180,9 @@ fn list_final_failures(point: &Point) -> Vec<Limit> {
     checks.filter(is_final).map(|(limit, _)| limit).collect()
 }
 
-/// Returns whether `point` fails only its limit on the downtime and has no baseline, although requests also fail or are
-/// too slow before or after its incident. A burst of such requests would count as downtime, which the faults have not
-/// caused.
-fn may_miss_by_usual_bursts(point: &Point) -> bool {
-    let incidents = point
-        .run_metrics()
-        .filter_map(|run| run.incident.as_deref());
-    let mut bad_counts = incidents.flat_map(|it| it.before.bad.iter().chain(&it.afterward.bad));
-    !point.scenario.needs_baseline()
-        && bad_counts.any(|count| *count > 0)
-        && matches!(&list_final_failures(point)[..], [limit] if limit.is_on(MetricId::DowntimeS))
-}
-
 /// Returns whether the stage `after` has lengthened the incident of `before`, and both meet the SLO. Its totals would only
 /// make the point look worse than those that were not confirmed.
-fn only_adds_to_totals(before: &Point, after: &Point) -> bool {
+pub(super) fn only_adds_to_totals(before: &Point, after: &Point) -> bool {
     let is_met = |point: &Point| point.judge().verdict == Some(SloVerdict::Met);
     before.incident().is_some()
         && after.scenario.duration_ns > before.scenario.duration_ns

@@ -10,6 +10,9 @@ use crate::results::Point;
 use crate::results::log_check::{Comparison, find_difference, find_measured_workers};
 use crate::results::slo::SloVerdict;
 
+/// The most stages that the steps of this file add to one point.
+pub(super) const MAX_TRIALS: u64 = 3;
+
 impl<E> Stages<'_, E> {
     /// Replays a log on its measured workers, and then under the common policies too, until one of its checks reproduces
     /// it. The user may ask only about settings that the logged fleet did not have. Each check keeps the stage that is

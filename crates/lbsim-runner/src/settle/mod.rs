@@ -6,12 +6,17 @@
 //! |---|---|
 //! | `logs.rs` | Tries the logged workers and common policies on a log that its checks do not reproduce, and tries a fault at the peak of a log. |
 //! | `precision.rs` | Adds longer runs or more runs until each result has settled. |
-//! | `confirmation.rs` | Gives a doubtful downtime its baseline, and tests a verdict with still longer or more runs, unless the SLO is missed already. |
+//! | `confirmation.rs` | Tests a verdict with still longer or more runs, unless the SLO is missed already. |
+//!
+//! `baselines.rs` decides which runs of these stages get a baseline.
 //!
 //! One budget of estimated work (`budget.rs`) bounds the longer and the additional runs of a point. No decision reads a clock, so results
 //! are the same on any machine. A step that compares points waits until all of them have their runs, so a shard leaves it
 //! to the command that merges the shards.
 
+#[cfg(test)]
+mod baseline_tests;
+mod baselines;
 mod budget;
 mod confirmation;
 mod logs;
@@ -22,6 +27,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
+pub use self::budget::CpuEstimate;
 use crate::execute::{ExecuteError, Executor, Runs};
 use crate::plan::{Plan, RunId, Shard, Stage, StageSettings};
 use crate::results::{Point, Results};
@@ -102,16 +108,21 @@ struct Stages<'a, E> {
 impl<E> Stages<'_, E> {
     /// Adds a stage to each point of `wanted`, and executes the runs that no other point has had. Returns the points that
     /// have got their stage.
-    fn run(&mut self, wanted: Vec<(usize, StageSettings)>) -> Result<Vec<usize>, E> {
-        let mut indices = Vec::new();
-        let mut missing = BTreeSet::new();
-        for (index, settings) in wanted {
-            if let Some(stage) = self.plan.add_stage(index, self.first[index], settings) {
-                indices.push(index);
-                missing.extend(stage.run_ids());
-            }
-        }
+    fn run(&mut self, mut wanted: Vec<(usize, StageSettings)>) -> Result<Vec<usize>, E> {
+        wanted.retain(|&(index, settings)| self.add_stage_with_few_baselines(index, settings));
+        let indices: Vec<usize> = wanted.iter().map(|(index, _)| *index).collect();
+        self.execute_last_stages(&indices)?;
 
+        wanted.retain(|&(index, settings)| self.add_needed_baselines(index, settings).is_some());
+        let repeated: Vec<usize> = wanted.iter().map(|(index, _)| *index).collect();
+        self.execute_last_stages(&repeated)?;
+        Ok(indices)
+    }
+
+    /// Executes the runs that the last stages of these points still lack.
+    fn execute_last_stages(&mut self, indices: &[usize]) -> Result<(), E> {
+        let stages = indices.iter().map(|index| self.find_last(*index));
+        let mut missing: BTreeSet<RunId> = stages.flat_map(Stage::run_ids).collect();
         missing.retain(|id| !self.runs.finished.contains_key(id));
         if !missing.is_empty() {
             self.count += 1;
@@ -122,13 +133,17 @@ impl<E> Stages<'_, E> {
             let executed = (self.execute)(self.plan, next)?;
             self.runs.finished.extend(executed.finished);
         }
-        Ok(indices)
+        Ok(())
     }
 
     /// Makes an earlier `stage` of a point give its results again.
     fn return_to(&mut self, index: usize, stage: Stage) {
-        let spec = self.plan.numbered_spec(stage.spec).clone();
-        self.plan.push_stage(index, spec, stage.replications);
+        self.plan.push_stage(index, stage);
+    }
+
+    fn find_last(&self, index: usize) -> Stage {
+        let last = self.plan.later.of_point(index).last();
+        last.copied().unwrap_or(self.first[index])
     }
 
     fn list(&self, index: usize) -> Vec<Stage> {
@@ -154,8 +169,10 @@ impl<E> Stages<'_, E> {
 }
 
 impl Point {
-    /// Returns the settings of the stage that gives the results of this point.
+    /// Returns the settings of the stage that gives the results of this point, with the baselines that it may have omitted.
     fn stage_settings(&self) -> StageSettings {
-        StageSettings::new(&self.scenario, self.runs.len() as u32)
+        let mut settings = StageSettings::new(&self.scenario, self.runs.len() as u32);
+        settings.always_has_baseline |= self.confirmation.is_some() && self.lacks_baseline();
+        settings
     }
 }

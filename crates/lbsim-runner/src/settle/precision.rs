@@ -3,18 +3,25 @@
 //! Without an incident, the next stage is four times as long, and discards the length of the previous stage as its
 //! warm-up. With an incident, it has twice as many runs, and then gets longer if the queues need more time.
 //!
+//! A large fleet can need two longer stages to leave its start behind, but its runs hardly differ. A costly stage therefore
+//! begins with two runs, and gets the others only if its length suffices.
+//!
 //! These stages depend only on a point's own runs, so a study can grow. The one exception is [`Stages::find_equal_lengths`].
 
 use sim_core::util::time::{Nanos, SECOND};
 
+use super::budget::BUDGET_NS;
 use super::{MAX_RUNS, Stages};
-use crate::plan::{Growth, Settling, StageSettings};
+use crate::plan::{Growth, Settling, StageSettings, StageSize};
 use crate::results::{Point, settling};
 
 /// A point that may have settled by luck gets another stage if that takes at most this estimated CPU time.
 const NEGLIGIBLE_COST_NS: u64 = SECOND / 2;
 /// Each longer stage is this many times as long as the previous one.
 const LENGTH_FACTOR: u64 = 4;
+/// The runs with which a longer stage begins if all its runs would take over [`BUDGET_NS`]. Two give an interval, and
+/// the budget pays for two such stages.
+const TRIAL_RUNS: u32 = 2;
 
 impl<E> Stages<'_, E> {
     /// Settles all points, and gives one length to those whose errors still grow.
@@ -52,11 +59,17 @@ impl<E> Stages<'_, E> {
         let settling_by_point = &mut self.plan.later.settling_by_point;
         settling_by_point.insert(index, point.settling);
 
+        let grow_to = |runs| {
+            let budget_ns = self.find_remaining_budget_ns(index);
+            self.add_runs((index, &point), point.stage_settings(), runs, budget_ns)
+        };
+        let is_trial = (point.runs.len() as u32) < self.plan.replications;
         let max_ns = match (growth, has_settled) {
+            (Growth::LongerRuns, _) if is_trial && !settling::do_all_runs_drift(&point) => {
+                return grow_to(self.plan.replications);
+            }
             (Growth::MoreRuns, false) => {
-                let doubled = MAX_RUNS.min(2 * point.runs.len() as u32);
-                let budget_ns = self.find_remaining_budget_ns(index);
-                return self.add_runs((index, &point), point.stage_settings(), doubled, budget_ns);
+                return grow_to(MAX_RUNS.min(point.find_larger_run_count()));
             }
             // More runs would not give the queues the time to settle after a recovery.
             (Growth::MoreRuns, true) if point.too_short() => u64::MAX,
@@ -70,12 +83,14 @@ impl<E> Stages<'_, E> {
     /// Returns the next longer stage of `point`, which is at `index`, if that fits into its budget and into `max_ns`.
     fn find_longer_stage(&self, index: usize, point: &Point, max_ns: u64) -> Option<StageSettings> {
         let planned = &self.plan.points[index];
-        let mut settings = point.stage_settings();
-        let size = &mut settings.size;
-        if point.scenario.incident().is_none() && !planned.states("warmup") {
-            size.warmup_ns = size.duration_ns;
+        let mut settings = StageSettings {
+            size: point.find_longer_size(),
+            ..point.stage_settings()
+        };
+        let can_try = point.scenario.incident().is_none() && !planned.states("replications");
+        if can_try && !self.fits(index, settings, BUDGET_NS) {
+            settings.size.replications = TRIAL_RUNS;
         }
-        size.duration_ns = size.duration_ns.saturating_mul(LENGTH_FACTOR);
 
         let budget_ns = self.find_remaining_budget_ns(index).min(max_ns);
         (self.plan.can_lengthen(planned) && self.fits(index, settings, budget_ns))
@@ -111,6 +126,24 @@ impl<E> Stages<'_, E> {
             }
         }
         wanted
+    }
+}
+
+impl Point {
+    /// Returns the size of the next stage with longer runs.
+    pub fn find_longer_size(&self) -> StageSize {
+        let mut size = self.stage_settings().size;
+        if self.scenario.incident().is_none() && !self.audit.states(&self.first_scenario, "warmup")
+        {
+            size.warmup_ns = size.duration_ns;
+        }
+        size.duration_ns = size.duration_ns.saturating_mul(LENGTH_FACTOR);
+        size
+    }
+
+    /// Returns the number of runs of the next stage with more runs.
+    pub fn find_larger_run_count(&self) -> u32 {
+        2 * self.runs.len() as u32
     }
 }
 

@@ -16,10 +16,10 @@ use crate::results::slo::SloVerdict;
 use crate::study::load::Loader;
 use crate::sweep::Inputs;
 
-const CRASH: &str = "faults = [{ crash = {} }]";
+pub(super) const CRASH: &str = "faults = [{ crash = {} }]";
 
 /// Plans a sweep of `servers` servers with `keys`. Without `axes`, it has one point.
-fn plan_sweep(servers: u32, keys: &str, axes: &str) -> Sweep {
+pub(super) fn plan_sweep(servers: u32, keys: &str, axes: &str) -> Sweep {
     let rate = if keys.contains("rate") {
         ""
     } else {
@@ -42,18 +42,29 @@ fn invent_values(
     shard: Shard,
     invent: impl Fn(&Scenario, u32, u32) -> f64,
 ) -> Runs {
+    invent_metrics(plan, shard, |scenario, stage, replication| {
+        let value = invent(scenario, stage, replication);
+        RunMetrics::from_values([
+            (MetricId::LatencyMsP99, value),
+            (MetricId::Errors, value),
+            (MetricId::ErrorRate, 0.0),
+        ])
+    })
+}
+
+/// Like [`invent_values`], but `invent` gives all metrics of a run.
+pub(super) fn invent_metrics(
+    plan: &mut Plan,
+    shard: Shard,
+    invent: impl Fn(&Scenario, u32, u32) -> RunMetrics,
+) -> Runs {
     let outcome = run_stages::<Infallible>(plan, shard, |plan, next| {
         let mut runs = Runs::default();
         for id in next.ids {
-            let value = invent(&plan.spec(id).scenario, next.stage, id.replication);
-            let values = [
-                (MetricId::LatencyMsP99, value),
-                (MetricId::Errors, value),
-                (MetricId::ErrorRate, 0.0),
-            ];
+            let metrics = invent(&plan.spec(id).scenario, next.stage, id.replication);
             let run = Run {
                 replication: id.replication,
-                outcome: Ok(RunMetrics::from_values(values)),
+                outcome: Ok(metrics),
                 details: None,
                 timeline: None,
                 cost: Cost::default(),
@@ -164,6 +175,61 @@ fn a_large_fleet_with_a_fault_gets_eight_times_its_first_stage() {
             .len(),
         5 + 8 * 5
     );
+}
+
+/// The first stage of 50,000 servers takes over 2 s, so five runs of four times its length would exceed 8 s.
+#[test]
+fn a_large_fleet_gets_all_runs_only_of_a_length_that_suffices() {
+    use Settling::{OutOfBudget, Settled};
+    // The mean latency falls until the given second, in all runs or only in the first.
+    for (keys, settled_s, drifting_runs, expected, settling) in [
+        ("", 5, 5, &[(13, 52, 2), (13, 52, 5)][..], Settled),
+        ("", 20, 5, &[(13, 52, 2), (52, 208, 2)], Settled),
+        ("", 60, 5, &[(13, 52, 2), (52, 208, 2)], OutOfBudget),
+        ("", 20, 1, &[(13, 52, 2), (13, 52, 5)], OutOfBudget),
+        ("replications = 5", 20, 5, &[(13, 52, 5)], OutOfBudget),
+    ] {
+        let mut plan = plan_sweep(50_000, keys, "").plan;
+        let estimate = CpuEstimate::new(&plan);
+        assert!(4 * estimate.first_stage_ns > BUDGET_NS);
+
+        let runs = invent_metrics(&mut plan, Shard::ALL, |scenario, _, replication| {
+            let drifts = scenario.warmup_ns < settled_s * SECOND && replication < drifting_runs;
+            RunMetrics {
+                halves_ns: Some([if drifts { 2.0 } else { 1.0 }, 1.0]),
+                ..RunMetrics::from_values([(MetricId::LatencyMsP99, 1.0)])
+            }
+        });
+        assert_eq!(list_sizes(&plan), expected, "{keys} {settled_s}");
+        assert_eq!(plan.later.settling(0), settling, "{keys} {settled_s}");
+        assert_eq!(plan.run_count(), runs.finished.len() as u64);
+
+        let spent_ns: u64 = runs.finished.keys().map(|id| plan.job(*id).cost_ns).sum();
+        let is_whole_budget = expected.len() == 2 && expected[1].2 == 2;
+        assert_eq!(spent_ns.abs_diff(estimate.max_ns) < 1_000, is_whole_budget);
+    }
+}
+
+#[test]
+fn the_estimate_has_the_first_stage_and_all_that_can_follow() {
+    let fixed = "duration = '30s'\nreplications = 5";
+    // The most time is a multiple of the first stage, plus a multiple of the budget of 8 s.
+    for (keys, first_factor, budget_factor) in [
+        (fixed.to_owned(), 1, 0.0),
+        (String::new(), 1, 1.0),
+        (CRASH.to_owned(), 1, 1.5),
+        (format!("{CRASH}\nslo.p99 = '1s'"), 3, 3.0),
+        (format!("{CRASH}\nslo.p99 = '1s'\n{fixed}"), 3, 0.0),
+    ] {
+        let plan = plan_sweep(4, &keys, "seed = [1, 2]").plan;
+        let first_stage_ns = 2 * 5 * plan.specs[0].job.cost_ns;
+        let later_ns = 2 * (budget_factor * BUDGET_NS as f64) as u64;
+        let expected = CpuEstimate {
+            first_stage_ns,
+            max_ns: first_factor * first_stage_ns + later_ns,
+        };
+        assert_eq!(CpuEstimate::new(&plan), expected, "{keys}");
+    }
 }
 
 #[test]
@@ -288,41 +354,5 @@ fn a_count_is_judged_over_the_first_stage() {
         let point = Point::collect(&plan, &runs).remove(0);
         assert_eq!(point.judge().verdict, Some(expected));
         assert_eq!(point.observed(MetricId::Errors) > 30.0, expected == Met);
-    }
-}
-
-/// At 85% load, `random` has a p99 of about 850 ms, and bursts of slower requests that last for seconds. With this seed,
-/// one of them falls into the first runs.
-#[test]
-fn only_a_downtime_that_usual_bursts_could_explain_gets_a_baseline() {
-    use SloVerdict::{Met, Missed};
-    let runs = "replications = 10";
-    for (p99, fault, keys, has_baseline, expected) in [
-        ("1.3s", "slow.factor = 1.001", runs, true, Met),
-        ("1.3s", "slow.factor = 1.001", "", true, Met),
-        ("1.3s", "slow.factor = 2", runs, true, Missed),
-        (
-            "1.3s",
-            "slow.factor = 2",
-            "slo.ok = '>= 1e6'",
-            false,
-            Missed,
-        ),
-        ("60s", "fail_fast = {}", runs, false, Missed),
-    ] {
-        let inputs = Inputs {
-            scenario: format!(
-                "policy = 'random'\nheartbeat = 'off'\nbalancers.count = 1\nseed = 7\n{keys}\n\
-                 duration = '200s'\nworkload.arrivals.poisson.rate = '85%'\nslo.p99 = '{p99}'\n\
-                 servers = [{{ count = 8, concurrency = 4, service_time = '100ms' }}]\n\
-                 faults = [{{ for = '30s', {fault} }}]"
-            ),
-            ..Inputs::default()
-        };
-        let sweep = Sweep::restore(inputs, Loader::default()).expect("valid");
-        let results = sweep.simulate(&Executor::new(None)).expect("it fits");
-        let point = results.expect("not stopped").points.remove(0);
-        assert_eq!(point.scenario.needs_baseline(), has_baseline, "{fault}");
-        assert_eq!(point.judge().verdict, Some(expected), "{fault}");
     }
 }

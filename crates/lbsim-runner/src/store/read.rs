@@ -1,6 +1,6 @@
 //! Reads the results of an earlier command, which may come from any release.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 use sim_core::util::format::{group_digits, pluralize};
 
-use super::journal::{Journal, Retention};
+use super::journal::{self, Journal, Retention};
 use super::lock::Lock;
 use super::manifest::Manifest;
-use super::migration;
 use super::previous::{MovedResults, move_files};
 use super::saved_runs::SavedRuns;
 use super::stored_plan::{StoredPlan, find_metrics};
 use super::write::{Reports, write};
+use super::{FORMAT, migration};
 use crate::execute::Runs;
 use crate::plan::identity::{Build, scenario_id};
-use crate::plan::{Job, Keep, LaterStages, Plan, Shard, Stage};
+use crate::plan::{ForeignRuns, Job, Keep, LaterStages, Plan, Shard, Stage};
 use crate::results::Results;
 use crate::settle::{NextRuns, run_stages};
 use crate::study::Study;
@@ -86,10 +86,15 @@ pub fn read(
         .map_err(refuse)?;
 
     // Read all directories together, so that runs which contradict each other are noticed.
-    let runs = if manifest.is_finished() || !manifest.build.is_current() {
+    let lists_all_stages =
+        manifest.is_finished() || !manifest.later_ids.is_empty() || manifest.format < FORMAT;
+    let runs = if lists_all_stages {
         SavedRuns::read(&plan, directories, |_| true)?.runs
     } else {
         // Only the final manifest lists the later stages, so the saved runs must decide them again.
+        if !manifest.build.is_current() {
+            plan.later.foreign_runs = Some(list_foreign_runs(&plan, &manifest.build, directories)?);
+        }
         let runs = run_stages(&mut plan, Shard::ALL, |plan, next| {
             let wanted = BTreeSet::from_iter(next.ids);
             SavedRuns::read(plan, directories, |id| wanted.contains(&id)).map(|saved| saved.runs)
@@ -129,6 +134,29 @@ pub fn read(
         stored_plan,
         plan,
         merged_runs,
+    })
+}
+
+/// Lists the runs for `plan` that another `build` has saved in `directories`.
+fn list_foreign_runs(
+    plan: &Plan,
+    build: &Build,
+    directories: &[&Path],
+) -> Result<ForeignRuns, StoreError> {
+    let mut replications_by_id = BTreeMap::<String, BTreeSet<u32>>::new();
+    for directory in directories {
+        for path in journal::list(directory)? {
+            journal::read(&path, |key, _| {
+                if let Some((id, replication)) = plan.parse_run_key(key) {
+                    let saved = replications_by_id.entry(id.to_owned()).or_default();
+                    saved.insert(replication);
+                }
+            })?;
+        }
+    }
+    Ok(ForeignRuns {
+        engine: build.engine.clone(),
+        replications_by_id,
     })
 }
 

@@ -15,8 +15,8 @@ use sim_core::model::slo_limit::SloLimit;
 
 use crate::execute::Runs;
 use crate::plan::{
-    Job, Keep, LaterStages, Needs, Plan, PlannedPoint, RunSpec, Settling, StageSize,
-    count_replications,
+    self, Job, Keep, LaterStages, Needs, Plan, PlannedPoint, ReplicationSet, RunSpec, Settling,
+    SharingRuns, StageSize, count_replications,
 };
 use crate::results::Results;
 use crate::study::audit::{Setting, SettingsAudit};
@@ -93,6 +93,16 @@ struct Stage {
     /// The key of the scenario in [`StoredPlan::scenarios`].
     id: String,
     replications: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sharing: Option<StoredSharing>,
+}
+
+/// The [`SharingRuns`] of a stage.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct StoredSharing {
+    /// The key of their scenario in [`StoredPlan::scenarios`].
+    id: String,
+    replications: Vec<u32>,
 }
 
 /// An [`Expectation`].
@@ -114,6 +124,7 @@ impl StoredPlan {
             let stage = Stage {
                 id: spec.id.clone(),
                 replications: plan.replications,
+                sharing: None,
             };
             for &index in &spec.points {
                 let point =
@@ -156,24 +167,32 @@ impl StoredPlan {
             point.settling = plan.later.settling(index);
             point.confirmation = plan.later.confirmation_by_point.get(&index).copied();
             for stage in plan.later.of_point(index) {
-                let spec = plan.numbered_spec(stage.spec);
                 point.stages.push(Stage {
-                    id: spec.id.clone(),
+                    id: plan.numbered_spec(stage.spec).id.clone(),
                     replications: stage.replications,
+                    sharing: stage.sharing.map(|sharing| StoredSharing {
+                        id: plan.numbered_spec(sharing.spec).id.clone(),
+                        replications: sharing.replications.iter().collect(),
+                    }),
                 });
-                let entry = self.scenarios.entry(spec.id.clone());
-                entry.or_insert_with(|| StoredScenario::new(spec));
             }
+        }
+        for spec in plan.all_specs() {
+            let entry = self.scenarios.entry(spec.id.clone());
+            entry.or_insert_with(|| StoredScenario::new(spec));
         }
     }
 
-    /// Returns the number of runs of each scenario by its ID, in the first stage and in the later stages.
+    /// Returns the number of replications of each scenario by its ID, in the first stage and in the later stages.
     pub fn count_runs_by_id(&self) -> [BTreeMap<String, u32>; 2] {
         let mut counts = [BTreeMap::new(), BTreeMap::new()];
         for point in self.all_points() {
             for (position, stage) in point.stages.iter().enumerate() {
-                let count = counts[position.min(1)].entry(stage.id.clone()).or_default();
-                *count = stage.replications.max(*count);
+                let sharing_id = stage.sharing.iter().map(|sharing| &sharing.id);
+                for id in sharing_id.chain([&stage.id]) {
+                    let count = counts[position.min(1)].entry(id.clone()).or_default();
+                    *count = stage.replications.max(*count);
+                }
             }
         }
         counts
@@ -248,16 +267,25 @@ impl StoredPlan {
         let mut later_stages = Vec::new();
         for (index, point) in self.all_points().enumerate() {
             let invalid = || format!("point {index} of the manifest is invalid");
-            let find = |stage: &Stage| {
-                let found = specs.binary_search_by(|spec| spec.id.cmp(&stage.id));
+            let find = |id: &String| {
+                let found = specs.binary_search_by(|spec| spec.id.cmp(id));
                 found.map_err(|_| invalid())
             };
             let (stage, later) = point.stages.split_first().ok_or_else(invalid)?;
             for stage in later {
-                later_stages.push((index, specs[find(stage)?].clone(), stage.replications));
+                let mut sharing = None;
+                if let Some(StoredSharing { id, replications }) = &stage.sharing {
+                    if stage.replications > ReplicationSet::CAPACITY {
+                        return Err(invalid());
+                    }
+                    let replications: ReplicationSet = replications.iter().copied().collect();
+                    sharing = Some((specs[find(id)?].clone(), replications));
+                }
+                let spec = specs[find(&stage.id)?].clone();
+                later_stages.push((index, spec, stage.replications, sharing));
             }
 
-            let position = find(stage)?;
+            let position = find(&stage.id)?;
             let spec = &mut specs[position];
             let is_valid = point.stages.iter().all(|stage| stage.replications > 0)
                 && point.axis_values.len() == self.axes.len()
@@ -311,8 +339,13 @@ impl StoredPlan {
             },
             loader: Loader::default(),
         };
-        for (point, spec, replications) in later_stages {
-            plan.push_stage(point, spec, replications);
+        for (point, spec, replications, sharing) in later_stages {
+            let mut stage = plan::Stage::new(plan.number_spec(point, spec), replications);
+            stage.sharing = sharing.map(|(spec, replications)| SharingRuns {
+                spec: plan.number_spec(point, spec),
+                replications,
+            });
+            plan.push_stage(point, stage);
         }
         for (index, point) in self.points.iter().enumerate() {
             plan.later.settling_by_point.insert(index, point.settling);

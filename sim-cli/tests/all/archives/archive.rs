@@ -54,13 +54,19 @@ pub fn list() -> Vec<String> {
 
 /// Returns a sandbox with the directories of an archive and the files of its commands, but without the log.
 pub fn unpack(name: &str) -> (Sandbox, Expected) {
+    let sandbox = extract(&locate(name));
+    let expected = serde_json::from_str(&sandbox.read("expected.json")).expect("JSON");
+    (sandbox, expected)
+}
+
+/// Returns a sandbox with the files of the archive at `path`.
+pub fn extract(path: &Path) -> Sandbox {
     let sandbox = Sandbox::with_files(&[]);
-    let file = File::open(locate(name)).expect(name);
+    let file = File::open(path).expect("a file");
     tar::Archive::new(GzDecoder::new(file))
         .unpack(sandbox.path(""))
         .expect("an archive");
-    let expected = serde_json::from_str(&sandbox.read("expected.json")).expect("JSON");
-    (sandbox, expected)
+    sandbox
 }
 
 /// Returns the arguments that print the results of `directory` as JSON.

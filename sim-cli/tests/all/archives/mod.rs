@@ -116,6 +116,29 @@ fn shards_merge_to_the_numbers_of_the_whole_sweep() {
     }
 }
 
+/// The manifest of a shard lists no later stage. In these shards of 0.2.0, `stages` has longer and additional runs, and
+/// `confirmed` has a confirmation with baselines. Beside each is the `points.csv` that 0.2.0 has made of it.
+#[test]
+fn unmerged_shards_of_another_build_keep_their_later_stages() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/unmerged-shards-format-1.tar.gz");
+    let sandbox = archive::extract(&path);
+    for directory in ["stages", "confirmed"] {
+        let before = sandbox.journal(directory).len();
+        print(&sandbox, &format!("sweep {directory}"));
+
+        let [actual, expected] = [
+            format!("{directory}/points.csv"),
+            format!("{directory}.csv"),
+        ]
+        .map(|file| serde_json::json!(sandbox.table(&file)));
+        assert_includes(&actual, &expected, directory);
+        assert_eq!(sandbox.journal(directory).len(), before, "{directory}");
+        let manifest = sandbox.read(&format!("{directory}/manifest.json"));
+        let manifest: Value = serde_json::from_str(&manifest).expect("JSON");
+        assert_ne!(manifest["later_ids"], serde_json::json!({}), "{directory}");
+    }
+}
+
 /// A renamed field that is optional would silently be read as absent. Merging a directory into a copy of its bare
 /// manifest makes lbsim write everything that it has read.
 #[test]

@@ -212,4 +212,8 @@ pub struct BaselineTotals {
     /// Whether the queues kept growing. The latencies of such a baseline excuse almost any delay.
     /// This is examined only if the baseline keeps faults at 0 s, and is otherwise false.
     pub has_growing_queues: bool,
+    /// Whether its requests that are too slow for the default limit on the p99 come in a burst, which would be an
+    /// outage in a run without a baseline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_bursts: bool,
 }

@@ -61,13 +61,29 @@ fn is_clearly_missed(
 /// Returns whether the runs clearly miss the limit at `index` of [`IncidentResult::limits`] without their
 /// incident. See [`IncidentResult::unaffected`].
 pub fn is_missed_without_incident(runs: &[&RunMetrics], index: usize) -> bool {
-    is_clearly_missed(runs, index, IncidentResult::unaffected)
+    is_clearly_missed(&select_comparable(runs), index, IncidentResult::unaffected)
 }
 
 /// Returns whether the runs miss the limit at `index` of [`IncidentResult::limits`] on average without their
 /// incident, even if chance could explain that.
 pub fn may_be_missed_without_incident(runs: &[&RunMetrics], index: usize) -> bool {
-    estimate_excess(runs, index, IncidentResult::unaffected).is_some_and(|excess| excess.mean > 0.0)
+    let excess = estimate_excess(&select_comparable(runs), index, IncidentResult::unaffected);
+    excess.is_some_and(|excess| excess.mean > 0.0)
+}
+
+/// Returns the runs that have a baseline, or all `runs` if none has. Their [unaffected](IncidentResult::unaffected)
+/// requests cover the same time.
+fn select_comparable<'r>(runs: &[&'r RunMetrics]) -> Vec<&'r RunMetrics> {
+    let has_baseline = |run: &RunMetrics| {
+        run.incident
+            .as_ref()
+            .is_some_and(|it| it.baseline.is_some())
+    };
+    let mut selected = runs.to_vec();
+    if runs.iter().any(|run| has_baseline(run)) {
+        selected.retain(|run| has_baseline(run));
+    }
+    selected
 }
 
 /// Returns whether the runs clearly miss the limit at `index` of [`IncidentResult::limits`] before their incident.

@@ -78,6 +78,21 @@ impl StepCounts {
         counts
     }
 
+    /// Adds the requests, and those that are bad for `limit`, to the `steps` of the incident.
+    fn add_to(&self, steps: &mut [Step], limit: usize) {
+        for (step, &requests) in steps.iter_mut().zip(&self.requests) {
+            step.requests += u64::from(requests);
+        }
+        for &[index, bad, baseline_bad] in self.list_bad(limit) {
+            if let Some(step) = steps.get_mut(index as usize) {
+                step.bad.count += u64::from(bad);
+                step.baseline_bad += u64::from(baseline_bad);
+                // A step lasts a hundredth of the time since the fault, so its end is precise enough.
+                (step.bad.first_ns, step.bad.last_ns) = (step.end_ns, step.end_ns);
+            }
+        }
+    }
+
     fn list_bad(&self, limit: usize) -> &[[u32; 3]] {
         self.bad.get(limit).map_or(&[], Vec::as_slice)
     }
@@ -107,9 +122,7 @@ pub fn find_pooled_outages_ns(
     };
 
     let empty_steps = list_empty_steps(scenario);
-    // The runs of an earlier release have no steps.
-    let mut runs: Vec<&StepCounts> = incidents.iter().map(|it| &it.steps).collect();
-    runs.retain(|run| run.requests.len() == empty_steps.len());
+    let runs = select_counts(incidents, &empty_steps);
 
     let mut outages_ns = Vec::new();
     for (limit, stated) in first.limits.iter().enumerate() {
@@ -118,6 +131,44 @@ pub fn find_pooled_outages_ns(
         }
     }
     unite(outages_ns, Nanos::MAX)
+}
+
+/// Where some runs have outages for one limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LimitOutages {
+    /// Whether any run has such an outage on its own.
+    pub alone: bool,
+    /// Whether the runs have such an outage only together.
+    pub together: bool,
+}
+
+impl LimitOutages {
+    /// Examines `incidents`, which are those of the runs of `scenario`, for the limit at the index `limit`.
+    pub fn find(scenario: &Scenario, incidents: &[&IncidentResult], limit: usize) -> Self {
+        let stated = incidents.first().and_then(|first| first.limits.get(limit));
+        let Some(budget) = stated.and_then(|stated| stated.budget()) else {
+            return Self::default();
+        };
+        let empty_steps = list_empty_steps(scenario);
+        let runs = select_counts(incidents, &empty_steps);
+
+        let has_outage = |run: &&StepCounts| {
+            let mut steps = empty_steps.clone();
+            run.add_to(&mut steps, limit);
+            !find_outages_ns(&steps, budget).is_empty()
+        };
+        Self {
+            alone: runs.iter().any(has_outage),
+            together: !find_for_limit(&runs, empty_steps, limit, budget).is_empty(),
+        }
+    }
+}
+
+/// Returns the counts of those `incidents` that have all `steps`. The runs of an earlier release have none.
+fn select_counts<'i>(incidents: &[&'i IncidentResult], steps: &[Step]) -> Vec<&'i StepCounts> {
+    let runs = incidents.iter().map(|incident| &incident.steps);
+    runs.filter(|run| run.requests.len() == steps.len())
+        .collect()
 }
 
 /// Returns the steps of the incident of `scenario`, without any requests.
@@ -142,17 +193,7 @@ fn find_for_limit(
         .map(|run| run.without_own_outages(&steps))
         .collect();
     for run in &runs {
-        for (step, &requests) in steps.iter_mut().zip(&run.requests) {
-            step.requests += u64::from(requests);
-        }
-        for &[index, bad, baseline_bad] in run.list_bad(limit) {
-            if let Some(step) = steps.get_mut(index as usize) {
-                step.bad.count += u64::from(bad);
-                step.baseline_bad += u64::from(baseline_bad);
-                // A step lasts a hundredth of the time since the fault, so its end is precise enough.
-                (step.bad.first_ns, step.bad.last_ns) = (step.end_ns, step.end_ns);
-            }
-        }
+        run.add_to(&mut steps, limit);
     }
 
     // Slow requests come in bursts, so the sum can also be clear because of one run.

@@ -63,6 +63,14 @@ pub(crate) fn has_steady_latency(point: &Point, p99: MetricId) -> bool {
         && has_precise_latency(point, p99, MAX_STEADY_WIDTH)
 }
 
+/// Returns whether the latency of `point` drifts in each of its runs and in all together, so that more runs of this length
+/// would not settle it.
+pub(crate) fn do_all_runs_drift(point: &Point) -> bool {
+    let runs: Vec<&RunMetrics> = point.run_metrics().collect();
+    let drifts = |runs: &[&RunMetrics]| measure_drift(runs) > Some(MAX_DRIFT);
+    drifts(&runs) && runs.chunks(1).all(drifts)
+}
+
 /// Returns whether the interval of the metric `p99` is within `share` of its value, and the batches within the runs of
 /// `point` confirm that precision.
 fn has_precise_latency(point: &Point, p99: MetricId, share: f64) -> bool {
