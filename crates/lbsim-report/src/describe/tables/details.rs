@@ -1,10 +1,13 @@
 //! Builds the tables that supplement the main results: all metrics, the request classes, and the
 //! descriptions of the policies.
 
+use std::collections::BTreeSet;
+
 use sim_core::metrics::Metric;
 use sim_core::util::format::unique;
 
 use super::label_columns::label_points;
+use super::legend::UNSETTLED_LEGEND;
 use crate::analysis::report::{Report, ZONE_METRICS};
 use crate::describe::Captioned;
 use crate::format::metrics;
@@ -43,13 +46,17 @@ pub fn all_metrics(report: &Report) -> Option<Table> {
 
     let mut columns = vec![Column::text("METRIC", names)];
     for row in &report.rows {
-        let mut cells: Vec<_> = measured
-            .iter()
-            .map(|metric| metrics::format_with_spread(row, metric))
-            .collect();
+        let mut cells = Vec::new();
+        for metric in &measured {
+            let is_marked = metric.id.is_latency() && row.is_marked(metric, true);
+            cells.push(Estimate {
+                marks: if is_marked { "~" } else { "" }.to_owned(),
+                ..metrics::format_with_spread(row, metric).into()
+            });
+        }
         for zone_cells in row.zones.iter().take(MAX_ZONES) {
             for (cell, id) in zone_cells.iter().zip(ZONE_METRICS) {
-                cells.push(metrics::format_cell(id.metric(), *cell));
+                cells.push(metrics::format_cell(id.metric(), *cell).into());
             }
         }
         columns.push(Column::estimates(style::name(&row.policy), cells));
@@ -84,14 +91,19 @@ pub fn request_classes(report: &Report) -> Option<Captioned> {
         .map(|(_, class)| style::name(class[0].scope.unwrap_or_default()));
     columns.push(Column::text("class", names));
     let label_count = columns.len();
-    let mut has_marks = false;
+    let mut legend = BTreeSet::new();
     for (index, metric) in first.iter().enumerate() {
         let cells = rows.iter().map(|(point, class)| {
-            let cell = report.rows[*point].cell(class[index]);
-            let is_marked = cell.is_some_and(|cell| cell.is_marked_for_few_requests());
-            has_marks |= is_marked;
+            let row = &report.rows[*point];
+            let cell = row.cell(class[index]);
+            let meaning = if cell.is_some_and(|cell| cell.is_marked_for_few_requests()) {
+                Some(FEW_REQUESTS_LEGEND)
+            } else {
+                (metric.id.is_latency() && row.is_marked(metric, true)).then_some(UNSETTLED_LEGEND)
+            };
+            legend.extend(meaning);
             Estimate {
-                marks: if is_marked { "~" } else { "" }.to_owned(),
+                marks: if meaning.is_some() { "~" } else { "" }.to_owned(),
                 ..metrics::format_cell(class[index], cell).into()
             }
         });
@@ -104,7 +116,7 @@ pub fn request_classes(report: &Report) -> Option<Captioned> {
         preface: Vec::new(),
         title: None,
         table: Table::fitting(columns, usize::MAX).labels(label_count),
-        footnotes: Vec::from_iter(has_marks.then(|| FEW_REQUESTS_LEGEND.into())),
+        footnotes: legend.into_iter().map(Text::from).collect(),
     })
 }
 

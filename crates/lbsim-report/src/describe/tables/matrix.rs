@@ -97,7 +97,8 @@ impl<'a> Builder<'a> {
         for (index, metric) in table_metrics.into_iter().enumerate() {
             let is_first = index == 0;
             let style = CellStyle {
-                marks_short_runs: index == short_run_index,
+                marks_short_runs: index == short_run_index
+                    || metric.id.error_rate_of_latency().is_some(),
                 marks_unclear: is_first && marks_unclear,
                 traffic_unit: TrafficUnit::choose(&report.rows, metric),
                 ..CellStyle::new(metric, !report.metrics.is_supporting(metric))

@@ -60,7 +60,7 @@ impl<'a> MetricValues<'a> {
             axis_title,
             limit,
             dropped: DroppedDimensions::find(report, metric),
-            marks_short_runs: is_marked_in_tables || metric.id.is_latency(),
+            marks_short_runs: is_marked_in_tables || metric.id.error_rate_of_latency().is_some(),
         }
     }
 
