@@ -158,8 +158,11 @@ mod tests {
         let mut misses = Vec::new();
         for record in csv::Reader::from_reader(recorded).into_deserialize() {
             let record: Record = record.expect("a row");
-            // The size of a log is unknown until it is read, and a sweep is not one run.
-            if matches!(record.workload, Workload::Log | Workload::FaultAxis) {
+            // The size of a log is unknown until it is read, and the others are not one run.
+            if matches!(
+                record.workload,
+                Workload::Log | Workload::FaultAxis | Workload::Gate | Workload::CrashStudy
+            ) {
                 continue;
             }
             let scenario = record.cell().scenario().expect("valid");

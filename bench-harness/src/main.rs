@@ -8,6 +8,7 @@ mod instructions;
 mod measure;
 mod scale;
 mod speed;
+mod stages;
 
 use std::process::ExitCode;
 
