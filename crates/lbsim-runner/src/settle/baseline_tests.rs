@@ -48,7 +48,8 @@ fn invent_crash(keys: &str, totals: &BaselineTotals, late_start_ns: Nanos) -> Po
         if scenario.needs_baseline() {
             let limit = SloLimit::percentile(0.99, 100 + Nanos::from(replication));
             incident.limits.push(limit);
-            incident.baseline = Some(totals.clone());
+            let baseline = incident.baseline.insert(totals.clone());
+            baseline.measured.bad = vec![0; 2];
         }
         incident.before.bad = vec![0; 2];
         incident.afterward.bad = vec![0; 2];
@@ -57,7 +58,7 @@ fn invent_crash(keys: &str, totals: &BaselineTotals, late_start_ns: Nanos) -> Po
         let errors = if replication % 2 == 0 { 40.0 } else { 160.0 };
         RunMetrics {
             incident: Some(Arc::new(incident)),
-            ..RunMetrics::from_values([(MetricId::Errors, errors)])
+            ..RunMetrics::from_values([(MetricId::Errors, errors), (MetricId::DowntimeS, 1.0)])
         }
     });
     assert_eq!(plan.run_count(), runs.finished.len() as u64);
@@ -85,12 +86,12 @@ fn additional_runs_share_the_median_limit_unless_their_outage_starts_after_the_i
 }
 
 #[test]
-fn errors_bursts_changing_traffic_and_faults_at_0_s_keep_all_baselines() {
+fn errors_slow_intervals_changing_traffic_and_faults_at_0_s_keep_all_baselines() {
     let healthy = BaselineTotals::default();
     let mut failing = healthy.clone();
     failing.measured.failed = 1;
     let bursty = BaselineTotals {
-        has_bursts: true,
+        has_slow_interval: true,
         ..healthy.clone()
     };
     let diurnal = format!(
@@ -164,24 +165,39 @@ fn a_slight_outage_has_the_downtime_that_all_baselines_give() {
     }
 }
 
-/// A pause of 2 s holds 40 requests, of which half take over twice the p99 of 460 ms. Each run has about two pauses, which
-/// delay 0.3% of its requests.
+/// An interval has 170 requests, so two requests above twice the p99 exceed the limit. That is the share 0.0001 of
+/// exponential times, and 0.003 of the heavy tail, which gives two in 9% of the intervals.
 #[test]
-fn a_baseline_reports_its_bursts() {
-    let pauses = ", pauses = { rate = '0.001/s', length.constant.mean = '2s' }";
-    for (keys, expected) in [(pauses, true), ("", false)] {
+fn a_heavy_tail_gives_a_baseline_slow_intervals() {
+    for (times, expected) in [
+        ("{ quantiles = { mean = '300ms', p99 = '2s' } }", true),
+        ("'300ms'", false),
+    ] {
         let inputs = Inputs {
             scenario: format!(
-                "policy = 'round_robin'\nheartbeat = 'off'\nreplications = 3\nduration = '200s'\n\
-                 workload.arrivals.poisson.rate = '50%'\n{CRASH}\n\
-                 servers = [{{ count = 8, concurrency = 4, service_time = '100ms'{keys} }}]"
+                "policy = 'round_robin'\nheartbeat = 'off'\nreplications = 2\nduration = '60s'\n\
+                 workload.arrivals.poisson.rate = '300/s'\n{CRASH}\n\
+                 servers = [{{ count = 8, concurrency = 40, service_time = {times} }}]"
             ),
             ..Inputs::default()
         };
         let point = simulate(&Sweep::restore(inputs, Loader::default()).expect("valid"));
         let incidents = point.run_metrics().filter_map(|run| run.incident.as_ref());
         let mut baselines = incidents.filter_map(|incident| incident.baseline.as_ref());
-        assert_eq!(baselines.any(|it| it.has_bursts), expected, "{keys}");
+        assert_eq!(
+            baselines.any(|it| it.has_slow_interval),
+            expected,
+            "{times}"
+        );
+    }
+}
+
+#[test]
+fn runs_that_share_a_limit_get_their_baselines_before_they_miss_the_downtime() {
+    for (limit, expected) in [("5s", 5), ("4s", 20)] {
+        let keys = format!("{CRASH}\nslo.downtime = '{limit}'\nduration = '10s'");
+        let point = invent_crash(&keys, &BaselineTotals::default(), 5 * SECOND);
+        assert_eq!(list_compared(&point).len(), expected, "{limit}");
     }
 }
 

@@ -2,17 +2,18 @@
 //!
 //! A baseline doubles the time of a run, so it is simulated only if it can change the result. Once the limits are known,
 //! all that it adds is to excuse the fleet's usual bad requests, which would count as downtime. A stage therefore runs
-//! without baselines first, and gets them only where it has downtime that such requests could explain:
+//! without baselines first, and gets them only where it has downtime that such requests could explain.
 //!
-//! | Runs | Their limit on the latency | They get a baseline if |
-//! |---|---|---|
-//! | Those that confirm a verdict | The SLO states it. | They do not meet the limit on the downtime. If their values are shown, it suffices that they have an outage for a limit that requests also miss outside the incident. |
-//! | Additional runs of the same length | They share the default limit of the first runs, whose baselines have no errors and no bursts. | Their outage starts after all outages of the first runs have ended. All get one if only the runs together show an outage for that limit, because such a slight excess depends on the exact limits. |
+//! Two kinds of run know their limit on the latency without a baseline:
+//!
+//! - The SLO states the limit, and the runs confirm a verdict.
+//! - The runs are added to a stage whose baselines have no errors and no slow interval. They share the median of the
+//!   default limits of its first runs.
 //!
 //! Changing traffic and faults at 0 s always need the baseline. Only it shows what they do to the fleet on their own.
 
 use sim_core::metrics::MetricId;
-use sim_core::metrics::incident::{IncidentResult, LimitOutages};
+use sim_core::metrics::incident::{IncidentResult, LimitCounts};
 use sim_core::util::time::Nanos;
 
 use super::confirmation::{list_final_failures, only_adds_to_totals};
@@ -40,12 +41,16 @@ impl<E> Stages<'_, E> {
         settings: StageSettings,
     ) -> bool {
         let first = self.first[index];
-        self.add_trial(index, settings).is_some()
+        self.add_stage_without_baselines(index, settings).is_some()
             || self.plan.add_stage(index, first, settings).is_some()
     }
 
     /// Adds a stage that lacks some baselines of `settings`. Returns `None` if the runs so far show that it needs them all.
-    fn add_trial(&mut self, index: usize, settings: StageSettings) -> Option<Stage> {
+    fn add_stage_without_baselines(
+        &mut self,
+        index: usize,
+        settings: StageSettings,
+    ) -> Option<Stage> {
         let (first, last) = (self.first[index], self.find_last(index));
         let scenario = &self.plan.numbered_spec(last.spec).scenario;
         if scenario.incident().is_none()
@@ -94,10 +99,11 @@ impl<E> Stages<'_, E> {
 
         let point = self.collect(index)?;
         let needs_all = match last.sharing {
-            Some(sharing) if !point.has_slight_default_outage() => {
-                return self.add_baselines_of_late_outages(index, settings, sharing);
+            // A slight excess, and a downtime near its limit, depend on the exact limit of each run.
+            Some(_) if point.has_slight_default_outage() || point.may_fail_without_baseline() => {
+                true
             }
-            Some(_) => true,
+            Some(sharing) => return self.add_baselines_of_late_outages(index, settings, sharing),
             None if !point.lacks_baseline() => false,
             None => {
                 point.may_fail_without_baseline()
@@ -157,7 +163,7 @@ impl<E> Stages<'_, E> {
     }
 
     /// Returns what the first runs of `stage` show, or `None` unless they have the default limit on the p99, and
-    /// baselines without errors and bursts.
+    /// baselines without errors and slow intervals.
     fn find_reference(&self, stage: Stage) -> Option<Reference> {
         let scenario = &self.plan.numbered_spec(stage.spec).scenario;
         if !scenario.has_default_p99_limit {
@@ -169,7 +175,7 @@ impl<E> Stages<'_, E> {
         for replication in 0..self.plan.replications {
             let incident = self.find_incident(stage.spec, replication)?;
             let baseline = incident.baseline.as_ref()?;
-            if baseline.measured.failed > 0 || baseline.has_bursts {
+            if baseline.measured.failed > 0 || baseline.has_slow_interval {
                 return None;
             }
             let default_limit = incident.limits.get(scenario.measured_limits.len())?;
@@ -209,18 +215,20 @@ impl Point {
         let mut limits = 0..self.scenario.measured_limits.len();
         limits.any(|limit| {
             self.has_usual_bad_requests(limit)
-                && self.find_outages(limit) != LimitOutages::default()
+                && self
+                    .count_bad_requests(limit)
+                    .is_some_and(|bad| bad.has_own_outage() || bad.has_pooled_outage())
         })
     }
 
     /// Returns whether only the runs together show an outage for the default limit on the p99.
     fn has_slight_default_outage(&self) -> bool {
-        self.find_outages(self.scenario.measured_limits.len())
-            .together
+        self.count_bad_requests(self.scenario.measured_limits.len())
+            .is_some_and(|bad| bad.has_pooled_outage())
     }
 
-    fn find_outages(&self, limit: usize) -> LimitOutages {
-        LimitOutages::find(&self.scenario, &self.list_incidents(), limit)
+    fn count_bad_requests(&self, limit: usize) -> Option<LimitCounts<'_>> {
+        LimitCounts::new(&self.scenario, &self.list_incidents(), limit)
     }
 
     fn list_incidents(&self) -> Vec<&IncidentResult> {

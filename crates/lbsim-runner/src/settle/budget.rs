@@ -6,7 +6,7 @@ use sim_core::config::{Arrivals, Scenario};
 use sim_core::util::time::{MICROSECOND, SECOND};
 
 use super::Stages;
-use super::logs::MAX_TRIALS;
+use super::logs::MAX_STAGES;
 use crate::plan::{Job, Plan, PlannedPoint, StageSettings};
 use crate::results::Point;
 
@@ -57,7 +57,7 @@ fn estimate_max_ns(plan: &Plan, point: &PlannedPoint, first_ns: u64) -> u64 {
     if plan.can_grow(point) {
         later_ns = find_budget_ns(first_ns);
     } else if matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
-        later_ns = first_ns.saturating_mul(MAX_TRIALS);
+        later_ns = first_ns.saturating_mul(MAX_STAGES);
     }
     let total_ns = first_ns.saturating_add(later_ns);
 

@@ -11,7 +11,7 @@ use crate::results::log_check::{Comparison, find_difference, find_measured_worke
 use crate::results::slo::SloVerdict;
 
 /// The most stages that the steps of this file add to one point.
-pub(super) const MAX_TRIALS: u64 = 3;
+pub(super) const MAX_STAGES: u64 = 3;
 
 impl<E> Stages<'_, E> {
     /// Replays a log on its measured workers, and then under the common policies too, until one of its checks reproduces
@@ -61,7 +61,7 @@ impl<E> Stages<'_, E> {
                     wanted.push((index, settings));
                 }
             }
-            self.keep_highest(wanted, measure_harm)?;
+            self.keep_highest(wanted, measure_impact)?;
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl<E> Stages<'_, E> {
 }
 
 /// Returns the verdict of `point`, its longest downtime in seconds, its errors and its p99, in the order of their weight.
-fn measure_harm(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
+fn measure_impact(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
     let downtime_s = point.downtime().map_or(0.0, |downtime| downtime.max_s);
     let [errors, p99_ms] = [MetricId::Errors, MetricId::LatencyMsP99].map(|id| point.observed(id));
     (point.judge().verdict, [downtime_s, errors, p99_ms])

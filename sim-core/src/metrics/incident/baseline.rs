@@ -10,6 +10,7 @@ use crate::config::Scenario;
 use crate::metrics::run_result::RunResult;
 use crate::metrics::stability::baseline_queues_keep_growing;
 use crate::model::failure::RequestOutcome;
+use crate::model::slo_limit::DEFAULT_MAX_P99_FACTOR;
 use crate::util::histogram::PackedHistogram;
 use crate::util::time::Nanos;
 
@@ -200,6 +201,18 @@ pub struct Baseline {
     pub totals: BaselineTotals,
 }
 
+impl Baseline {
+    /// Returns the default limit on the p99 in `interval`, if the baseline itself exceeds the usual limit there.
+    ///
+    /// Chance alone puts the p99 of many intervals above the usual p99. Both runs have the same requests, so a rise
+    /// there would excuse exactly the requests that the fault makes too slow.
+    pub(crate) fn find_raised_limit_ns(&self, interval: usize) -> Option<Nanos> {
+        let p99_ns = *self.p99_ns.get(interval)?;
+        (p99_ns > DEFAULT_MAX_P99_FACTOR * self.usual_p99_ns?)
+            .then_some(DEFAULT_MAX_P99_FACTOR * p99_ns)
+    }
+}
+
 /// What a run with an incident keeps of its [`Baseline`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BaselineTotals {
@@ -212,8 +225,7 @@ pub struct BaselineTotals {
     /// Whether the queues kept growing. The latencies of such a baseline excuse almost any delay.
     /// This is examined only if the baseline keeps faults at 0 s, and is otherwise false.
     pub has_growing_queues: bool,
-    /// Whether its requests that are too slow for the default limit on the p99 come in a burst, which would be an
-    /// outage in a run without a baseline.
+    /// Whether its p99 exceeds the default limit in some interval, which raises the limit there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_bursts: bool,
+    pub has_slow_interval: bool,
 }

@@ -123,13 +123,7 @@ impl ArrivalBins {
         let limit_ns = DEFAULT_MAX_P99_FACTOR * usual_p99_ns;
         self.limits.push(SloLimit::percentile(0.99, limit_ns));
         for bin in &mut self.bins {
-            // Chance alone puts the p99 of many intervals above the usual p99. Both runs have the same
-            // requests, so a rise there would excuse exactly the requests that the fault makes too slow.
-            if let Some(&p99_ns) = baseline.p99_ns.get(bin.interval)
-                && p99_ns > limit_ns
-            {
-                bin.min_limit_ns = DEFAULT_MAX_P99_FACTOR * p99_ns;
-            }
+            bin.min_limit_ns = baseline.find_raised_limit_ns(bin.interval).unwrap_or(0);
         }
     }
 

@@ -6,14 +6,14 @@ use std::ops::Range;
 
 use super::baseline::{Baseline, BaselineRole, BaselineTotals};
 use super::bins::{ArrivalBins, spans};
-use super::outages::{SloViolations, Step, find_outages_ns, has_baseline_burst, unite};
+use super::outages::{SloViolations, Step, find_outages_ns, unite};
 use super::plan::Incident;
 use super::pooled::StepCounts;
 use super::result::{IncidentResult, Requests, Timeline};
 use crate::metrics::events::PeriodResult;
 use crate::metrics::run_result::RunResult;
 use crate::model::failure::RequestOutcome;
-use crate::model::slo_limit::{DEFAULT_MAX_P99_FACTOR, SloLimit};
+use crate::model::slo_limit::SloLimit;
 use crate::util::histogram::{CoarseHistogram, LatencyHistogram};
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
@@ -298,7 +298,7 @@ impl Counts<'_> {
             _ => result.latency.quantile_ns(P99),
         };
 
-        Baseline {
+        let mut baseline = Baseline {
             usual_p99_ns,
             p99_ns: intervals.iter().map(|it| it.quantile_ns(P99)).collect(),
             bad: (0..self.counts.limits.len()).map(bad).collect(),
@@ -309,27 +309,13 @@ impl Counts<'_> {
                 unfinished_ns: result.unfinished_ns,
                 // That judgment needs the scenario, so `run_with_baseline` makes it.
                 has_growing_queues: false,
-                has_bursts: usual_p99_ns.is_some_and(|p99_ns| self.has_slow_burst(p99_ns)),
+                has_slow_interval: false,
             },
-        }
-    }
-
-    /// Returns whether the timeline has a burst of requests that are too slow for the default limit that follows from
-    /// `usual_p99_ns`. That limit was unknown during the run, so only the histograms of the intervals can tell.
-    fn has_slow_burst(&self, usual_p99_ns: Nanos) -> bool {
-        let Some(incident) = &self.bins.incident else {
-            return false;
         };
-        let mut steps = Vec::new();
-        let intervals_ns = spans(&self.bins.interval_starts_ns[1..]);
-        for (interval_ns, latencies) in intervals_ns.zip(&self.counts.intervals[1..]) {
-            steps.push(Step {
-                requests: latencies.count(),
-                baseline_bad: latencies.count_above(DEFAULT_MAX_P99_FACTOR * usual_p99_ns),
-                ..Step::empty(incident, &interval_ns)
-            });
-        }
-        has_baseline_burst(&steps, 1.0 - P99)
+        // The first interval lies before the timeline.
+        baseline.totals.has_slow_interval =
+            (1..intervals.len()).any(|interval| baseline.find_raised_limit_ns(interval).is_some());
+        baseline
     }
 
     fn requests(&self, spans_ns: &[Range<Nanos>]) -> Requests {

@@ -37,5 +37,5 @@ mod result;
 
 pub use aim::aim_faults;
 pub use baseline::{Baseline, BaselineRole, BaselineTotals, SharedBaseline, run_with_baseline};
-pub use pooled::{LimitOutages, StepCounts, StepRequests, find_pooled_outages_ns};
+pub use pooled::{LimitCounts, StepCounts, StepRequests, find_pooled_outages_ns};
 pub use result::{IncidentResult, Requests, Timeline};

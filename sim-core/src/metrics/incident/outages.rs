@@ -146,7 +146,7 @@ fn find_peak(steps: &[Step], budget: f64, saves_budget: bool) -> Peak {
 }
 
 /// Returns whether the bad requests of the baseline clearly exceed `budget` somewhere in consecutive `steps`.
-pub(super) fn has_baseline_burst(steps: &[Step], budget: f64) -> bool {
+fn has_baseline_burst(steps: &[Step], budget: f64) -> bool {
     let mut own_steps = steps.to_vec();
     for step in &mut own_steps {
         step.bad.count = std::mem::take(&mut step.baseline_bad);

@@ -133,34 +133,50 @@ pub fn find_pooled_outages_ns(
     unite(outages_ns, Nanos::MAX)
 }
 
-/// Where some runs have outages for one limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LimitOutages {
-    /// Whether any run has such an outage on its own.
-    pub alone: bool,
-    /// Whether the runs have such an outage only together.
-    pub together: bool,
+/// The requests of some runs that are bad for one limit.
+pub struct LimitCounts<'r> {
+    runs: Vec<&'r StepCounts>,
+    empty_steps: Vec<Step>,
+    limit: usize,
+    budget: f64,
 }
 
-impl LimitOutages {
-    /// Examines `incidents`, which are those of the runs of `scenario`, for the limit at the index `limit`.
-    pub fn find(scenario: &Scenario, incidents: &[&IncidentResult], limit: usize) -> Self {
-        let stated = incidents.first().and_then(|first| first.limits.get(limit));
-        let Some(budget) = stated.and_then(|stated| stated.budget()) else {
-            return Self::default();
-        };
+impl<'r> LimitCounts<'r> {
+    /// Selects the limit at the index `limit` of `incidents`, which are those of the runs of `scenario`. Returns `None` if
+    /// there is no such limit, or if it cannot cause an outage.
+    pub fn new(
+        scenario: &Scenario,
+        incidents: &[&'r IncidentResult],
+        limit: usize,
+    ) -> Option<Self> {
+        let budget = incidents.first()?.limits.get(limit)?.budget()?;
         let empty_steps = list_empty_steps(scenario);
-        let runs = select_counts(incidents, &empty_steps);
+        Some(Self {
+            runs: select_counts(incidents, &empty_steps),
+            empty_steps,
+            limit,
+            budget,
+        })
+    }
 
-        let has_outage = |run: &&StepCounts| {
-            let mut steps = empty_steps.clone();
-            run.add_to(&mut steps, limit);
-            !find_outages_ns(&steps, budget).is_empty()
-        };
-        Self {
-            alone: runs.iter().any(has_outage),
-            together: !find_for_limit(&runs, empty_steps, limit, budget).is_empty(),
-        }
+    /// Returns whether any run has an outage on its own.
+    pub fn has_own_outage(&self) -> bool {
+        self.runs.iter().any(|run| {
+            let mut steps = self.empty_steps.clone();
+            run.add_to(&mut steps, self.limit);
+            !find_outages_ns(&steps, self.budget).is_empty()
+        })
+    }
+
+    /// Returns whether the runs have an outage that they show only together.
+    pub fn has_pooled_outage(&self) -> bool {
+        !find_for_limit(
+            &self.runs,
+            self.empty_steps.clone(),
+            self.limit,
+            self.budget,
+        )
+        .is_empty()
     }
 }
 
@@ -290,6 +306,15 @@ mod tests {
             let found = find_for_limit(&runs.each_ref(), make_steps([0; 6], 0), 0, 0.01);
             let found_s = found.iter().map(|it| [it.start / SECOND, it.end / SECOND]);
             assert_eq!(found_s.collect::<Vec<_>>(), expected_s, "{bad_by_run:?}");
+
+            let counts = LimitCounts {
+                runs: runs.iter().collect(),
+                empty_steps: make_steps([0; 6], 0),
+                limit: 0,
+                budget: 0.01,
+            };
+            assert_eq!(counts.has_own_outage(), bad_by_run.contains(&collapse));
+            assert_eq!(counts.has_pooled_outage(), !expected_s.is_empty());
         }
     }
 }

@@ -179,12 +179,6 @@ impl CoarseHistogram {
         self.counts.iter().copied().map(u64::from).sum()
     }
 
-    /// Returns the number of recorded latencies in the buckets above that of `ns`.
-    pub(crate) fn count_above(&self, ns: Nanos) -> u64 {
-        let above = &self.counts[Self::bucket(ns) + 1..];
-        above.iter().copied().map(u64::from).sum()
-    }
-
     /// Returns the upper edge of the bucket that contains `quantile`, which is between 0 and 1.
     /// Returns 0 if the histogram is empty.
     pub(crate) fn quantile_ns(&self, quantile: f64) -> Nanos {
