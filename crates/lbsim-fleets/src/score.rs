@@ -60,7 +60,7 @@ pub struct PolicyScore {
     /// fleet.
     pub messages_per_request: f64,
     /// Whether the runs are too short for a reliable p99 at this load.
-    pub is_too_short: bool,
+    pub has_unsettled_queues: bool,
 }
 
 impl PolicyScore {
@@ -69,7 +69,7 @@ impl PolicyScore {
         policy: &str,
         scenario: &Scenario,
         runs: &[&RunMetrics],
-        is_too_short: bool,
+        has_unsettled_queues: bool,
     ) -> Self {
         let mean = |id: MetricId| {
             let index = MetricIndex::resolve(scenario, id.into())?;
@@ -86,7 +86,7 @@ impl PolicyScore {
             p99_ms: mean(MetricId::LatencyMsP99).unwrap_or(f64::INFINITY),
             error_rate: mean(MetricId::ErrorRate).unwrap_or(1.0),
             messages_per_request: messages / arrived.max(1.0),
-            is_too_short,
+            has_unsettled_queues,
         };
         if has_wrong_responses(scenario) && score.p99_ms.is_finite() {
             score.count_wrong_responses(runs, arrived);
@@ -208,7 +208,7 @@ pub(crate) mod tests {
             p99_ms,
             error_rate,
             messages_per_request: 0.0,
-            is_too_short: false,
+            has_unsettled_queues: false,
         }
     }
 

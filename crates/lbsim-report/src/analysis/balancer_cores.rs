@@ -62,7 +62,7 @@ mod tests {
             needing(2.01, "balancers.cpu.cores = 2"),
         ]));
 
-        let verdicts: Vec<_> = report.rows.iter().map(|row| row.slo.verdict).collect();
+        let verdicts: Vec<_> = report.rows.iter().map(|row| row.slo.verdict()).collect();
         assert_eq!(
             verdicts,
             [Some(Missed), Some(Met), Some(Met), Some(Met), None]
@@ -75,7 +75,7 @@ mod tests {
         for (second_run, expected) in [(2.1, Unclear), (2.2, Missed)] {
             let mut point = needing(1.9, &changes);
             point.runs.extend(needing(second_run, &changes).runs);
-            assert_eq!(point.judge().verdict, Some(expected), "{second_run}");
+            assert_eq!(point.judge().verdict(), Some(expected), "{second_run}");
         }
     }
 

@@ -1,7 +1,8 @@
 //! Summarizes how the points of a report fare against each limit of their SLOs.
 
+use lbsim_runner::results::judgment::{Check, Span};
 use lbsim_runner::results::slo::{IncidentRule, Limit, SloVerdict};
-use sim_core::metrics::{Metric, MetricId};
+use sim_core::metrics::Metric;
 use sim_core::util::format::unique;
 
 use super::report::{Cell, Row};
@@ -38,9 +39,10 @@ pub struct LimitCheck {
 /// The values that were compared with a limit.
 #[derive(Clone, Copy, Debug)]
 pub enum Measured {
-    /// The lowest and the highest value of the points, each with its metric. The metric depends on
-    /// whether a point is judged after an incident.
-    Range([(&'static Metric, Cell); 2]),
+    /// The limited metric, with the lowest and the highest value of the points.
+    Range(&'static Metric, [Cell; 2]),
+    /// The error rate of a replayed log that breaks the limit.
+    LoggedErrorRate(Cell),
     /// For a limit on the downtime, the longest downtime of all runs.
     LongestDowntime {
         /// The downtime in seconds. It is not final if a run that has not recovered may affect the verdict.
@@ -52,49 +54,35 @@ pub enum Measured {
     },
 }
 
-/// Returns one entry for each distinct limit that was checked in `rows`. A reason for distrust is no limit.
+/// Returns one entry for each distinct limit that was checked in `rows`.
 pub(crate) fn summarize(rows: &[Row]) -> Vec<LimitCheck> {
     let checks = rows.iter().flat_map(|row| &row.slo.checks);
-    let mut limits = unique(checks.map(|(limit, _)| limit));
-    limits.retain(|limit| !matches!(limit, Limit::Distrusted(_)));
-    limits
-        .into_iter()
-        .map(|limit| summarize_limit(rows, limit))
-        .collect()
+    let limits = unique(checks.map(|check| &check.limit)).into_iter();
+    limits.map(|limit| summarize_limit(rows, limit)).collect()
 }
 
 fn summarize_limit(all_rows: &[Row], limit: &Limit) -> LimitCheck {
-    let mut rows = Vec::new();
-    let mut verdicts = Vec::new();
-    for row in all_rows {
-        if let Some((_, verdict)) = row.slo.checks.iter().find(|(own, _)| own == limit) {
-            rows.push(row);
-            verdicts.push(if row.slo.refuted_by_log.contains(limit) {
-                SloVerdict::Missed
-            } else {
-                *verdict
-            });
-        }
-    }
+    let checked = all_rows
+        .iter()
+        .filter_map(|row| Some((row, row.slo.find_check(limit)?)));
+    let checked: Vec<(&Row, &Check)> = checked.collect();
+    let rows = || checked.iter().map(|(row, _)| row);
+    let checks = || checked.iter().map(|(_, check)| check);
 
-    let measured = if limit.is_on(MetricId::DowntimeS) {
-        find_longest_downtime(limit, &rows)
-    } else {
-        find_judged_range(limit, &rows)
+    let is_met_everywhere = checks().all(|check| check.verdict() == SloVerdict::Met);
+    let lacks_evidence = |(row, check): &(&Row, &Check)| {
+        let describes_responses = check.value.is_some_and(|value| value.no_response.is_none());
+        stays_down(row) && (check.span == Span::WorstRun || !describes_responses)
     };
-    let is_met_everywhere = verdicts.iter().all(|verdict| *verdict == SloVerdict::Met);
-    let lacks_evidence = |row: &&Row| stays_down(row) && !has_measured_value(row, limit);
-
     LimitCheck {
         limit: limit.clone(),
-        rule: rows.iter().find_map(|row| row.slo.rule),
-        is_default: !rows.iter().any(|row| row.states_limit(limit)),
-        is_afterward: rows.iter().any(|row| row.slo.is_judged_afterward(limit)),
-        verdicts,
-        measured,
-        is_inconclusive: is_met_everywhere && rows.iter().any(lacks_evidence),
-        is_distrusted: is_met_everywhere
-            && rows.iter().any(|row| row.list_distrust().next().is_some()),
+        rule: rows().find_map(|row| row.slo.rule),
+        is_default: !rows().any(|row| row.study.states_limit(limit)),
+        is_afterward: checks().any(|check| check.span == Span::Afterward),
+        verdicts: checks().map(|check| check.verdict()).collect(),
+        measured: find_measured(checked.clone()),
+        is_inconclusive: is_met_everywhere && checked.iter().any(lacks_evidence),
+        is_distrusted: is_met_everywhere && rows().any(|row| !row.slo.distrust.is_empty()),
     }
 }
 
@@ -104,45 +92,42 @@ fn stays_down(row: &Row) -> bool {
     let have_all_recovered = row
         .downtime
         .is_none_or(|time| time.recovered_runs == time.runs);
-    row.is_unrecovered() || !have_all_recovered && row.slo.verdict != Some(SloVerdict::Met)
+    row.is_unrecovered() || !have_all_recovered && row.slo.verdict() != Some(SloVerdict::Met)
 }
 
-/// Returns whether `limit` was compared with a value of `row`. A latency counts only if it describes
-/// responses, and the downtime of a service that stays down does not count.
-fn has_measured_value(row: &Row, limit: &Limit) -> bool {
-    !limit.is_on(MetricId::DowntimeS)
-        && row
-            .judged_cell(limit)
-            .is_some_and(|(_, cell)| cell.no_response.is_none())
-}
+/// Summarizes the values of the checks of one limit, each of which is `checked` with its row.
+fn find_measured(mut checked: Vec<(&Row, &Check)>) -> Option<Measured> {
+    if let Some((_, check)) = checked.iter().find(|(_, check)| check.span == Span::Log) {
+        return Some(Measured::LoggedErrorRate(check.value?));
+    }
 
-fn find_longest_downtime(limit: &Limit, rows: &[&Row]) -> Option<Measured> {
-    let downtimes = rows.iter().filter_map(|row| Some((row, row.downtime?)));
-    let (row, longest) = downtimes.max_by(|(_, a), (_, b)| a.max_s.total_cmp(&b.max_s))?;
+    checked.retain(|(_, check)| check.value.is_some());
+    let mean = |check: &Check| check.value.map_or(0.0, |value| value.estimate.mean);
+    checked.sort_by(|(_, a), (_, b)| mean(a).total_cmp(&mean(b)));
+    let (&(_, lowest), &(row, highest)) = checked.first().zip(checked.last())?;
+    if highest.span != Span::WorstRun {
+        return Some(Measured::Range(
+            highest.limit.metric()?,
+            [lowest.value?, highest.value?],
+        ));
+    }
 
     // The verdict has taken the few runs that end above a limit for noise.
-    let is_met = row.limits_with(SloVerdict::Met).any(|met| met == limit);
-    let mut cell = Cell::from_worst_run(longest);
-    cell.estimate.is_lower_bound &= !is_met || stays_down(row);
-
+    let mut cell = highest.value?;
+    cell.estimate.is_lower_bound &= highest.verdict() != SloVerdict::Met || stays_down(row);
     Some(Measured::LongestDowntime {
         cell,
-        missed_limit_s: rows.iter().find_map(|row| row.missed_downtime_limit_s()),
-        runs: rows.iter().map(|row| row.runs).sum(),
+        missed_limit_s: checked
+            .iter()
+            .find_map(|(row, _)| row.missed_downtime_limit_s()),
+        runs: checked.iter().map(|(row, _)| row.runs).sum(),
     })
-}
-
-fn find_judged_range(limit: &Limit, rows: &[&Row]) -> Option<Measured> {
-    let mut cells: Vec<_> = rows
-        .iter()
-        .filter_map(|row| row.judged_cell(limit))
-        .collect();
-    cells.sort_by(|(_, a), (_, b)| a.estimate.mean.total_cmp(&b.estimate.mean));
-    Some(Measured::Range([*cells.first()?, *cells.last()?]))
 }
 
 #[cfg(test)]
 mod tests {
+    use lbsim_runner::results::judgment::{Finding, Miss};
+    use sim_core::metrics::MetricId;
     use sim_core::metrics::incident::downtime::Downtime;
     use sim_core::util::time::SECOND;
 
@@ -169,7 +154,9 @@ mod tests {
         ] {
             let mut row = row_with_errors(0.0);
             row.set_downtime(Downtime::new(vec![SECOND; 3], recovered_runs).expect("runs"));
-            row.slo.verdict = Some(verdict);
+            if verdict == SloVerdict::Missed {
+                row.slo.checks[0].finding = Finding::Missed(Miss::Value);
+            }
 
             let mut checks = summarize(&[row]);
             checks.retain(|check| check.is_inconclusive);
@@ -184,7 +171,7 @@ mod tests {
         let mut down = row_with_errors(0.0);
         down.set_downtime(Downtime::new(vec![SECOND], 0).expect("a run"));
         let mut growing = row_with_errors(0.0);
-        growing.slo.checks = vec![(Limit::SteadyQueues, SloVerdict::Missed)];
+        growing.slo.checks[1].finding = Finding::Missed(Miss::GrowingQueues { is_final: true });
 
         let checks = summarize(&[down, growing]);
         assert!(checks.iter().all(|check| !check.is_inconclusive));
@@ -194,10 +181,10 @@ mod tests {
     fn a_limit_has_the_lowest_and_the_highest_value_of_its_points() {
         let checks = summarize(&[0.002, 0.003, 0.001].map(row_with_errors));
         let stated = checks.iter().find(|check| !check.is_default);
-        let Some(Measured::Range(ends)) = stated.expect("a limit").measured else {
+        let Some(Measured::Range(_, ends)) = stated.expect("a limit").measured else {
             panic!("{checks:?}");
         };
-        let per_thousand = ends.map(|(_, cell)| (1e3 * cell.estimate.mean).round() as u32);
+        let per_thousand = ends.map(|cell| (1e3 * cell.estimate.mean).round() as u32);
         assert_eq!(per_thousand, [1, 3]);
     }
 }

@@ -84,8 +84,7 @@ impl<'r> DroppedDimensions<'r> {
             (
                 metrics::format_with_spread(row, metric),
                 metrics::describe_errors_of_latency(row, metric),
-                row.cell(metric)
-                    .map(|cell| cell.is_marked_for_few_requests()),
+                row.cell(metric).map(|cell| cell.is_unsettled()),
                 report.find_decided_verdict(*point, metric),
                 other_cells(row),
             )
@@ -127,7 +126,7 @@ impl<'r> DroppedDimensions<'r> {
     fn find_settled_points(&self, report: &Report) -> Vec<usize> {
         let mut kept: Vec<_> = report.grid.dimensions().collect();
         kept.retain(|dimension| !self.contains(dimension));
-        let needs_longer_times = |point: &usize| report.rows[*point].is_too_short;
+        let needs_longer_times = |point: &usize| report.rows[*point].has_unsettled_queues;
 
         let mut settled = Vec::new();
         for copies in report.grid.groups_by(&kept) {
@@ -227,7 +226,7 @@ mod tests {
         let csv = "x,policy,latency_ms_p99\n1,a,5\n1,b,5\n2,a,7\n2,b,7";
         let mut report = Report::new(&results_from_csv(csv));
         for point in [0, 2, 3] {
-            report.rows[point].is_too_short = true;
+            report.rows[point].has_unsettled_queues = true;
         }
 
         let dropped = DroppedDimensions::find(&report, MetricId::LatencyMsP99.metric());

@@ -1,5 +1,6 @@
 //! Formats a verdict on the SLO, with the limits that have caused it: `missed (p99)`.
 
+use lbsim_runner::results::judgment::Span;
 use lbsim_runner::results::slo::{Limit, SloVerdict};
 use sim_core::util::format::unique;
 
@@ -11,7 +12,7 @@ use crate::styled::text::Text;
 /// Formats the SLO verdict in color. A missed or unclear verdict also names the limits that cause
 /// it: `missed (p99)`.
 pub(super) fn format_verdict(row: &Row) -> Text {
-    match row.slo.verdict {
+    match row.slo.verdict() {
         None => "-".into(),
         Some(SloVerdict::Met) => style_verdict(SloVerdict::Met),
         Some(verdict) => style_verdict(verdict) + name_limits(&[row], verdict),
@@ -43,11 +44,15 @@ pub(super) fn list_limit_names(rows: &[&Row], verdict: SloVerdict) -> Vec<String
         // Unless the fleet is full, its queues need not have grown. The runs are then too short to tell, or
         // end before their faults do.
         let needs_longer_runs = verdict == SloVerdict::Unclear && !row.scenario.is_at_capacity();
-        for limit in row.limits_with(verdict) {
-            names.push(match limit {
+        for check in row.slo.checks_with(verdict) {
+            names.push(match &check.limit {
                 Limit::SteadyQueues if needs_longer_runs => "run length".to_owned(),
-                _ => name_limit(limit),
+                _ if check.span == Span::Log => check.name().to_owned(),
+                limit => name_limit(limit),
             });
+        }
+        if verdict == SloVerdict::Unclear {
+            names.extend(row.slo.distrust.iter().map(|it| it.name().to_owned()));
         }
     }
     unique(names.into_iter())

@@ -7,10 +7,8 @@ use lbsim_runner::results::slo::SloVerdict;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::incident::{IncidentResult, Requests};
 
-use super::describe_doubt;
-use crate::analysis::report::Row;
+use super::list_advice;
 use crate::analysis::test_points::{point, results};
-use crate::analysis::verdict::{Doubt, find_doubt, find_failures};
 use crate::analyze;
 use crate::describe::slo::{describe_failures, describe_slo};
 
@@ -45,35 +43,33 @@ fn point_with_recurring_outage(fault: &str, changes: &str, requests_afterward: u
     point
 }
 
-fn find_doubt_about(point: &Point, id: MetricId) -> Doubt {
-    let mut limits = point.study.slo_limits().into_iter();
-    let limit = limits.find(|limit| limit.is_on(id)).expect("a limit");
-    find_doubt(point, &Row::new(point, []), &limit)
+fn advise_on(point: &Point, id: MetricId) -> String {
+    let mut judgment = point.judge();
+    judgment.checks.retain(|check| check.limit.is_on(id));
+    list_advice(&judgment)[0].to_plain()
 }
 
 #[test]
 fn an_outage_that_may_recur_gets_the_advice_that_gives_a_verdict() {
-    let slo = "slo = { downtime = '<= 60s', errors = '<= 99', mean = '<= 1s' }";
+    let slo = "slo = { downtime = '<= 60s', errors = '<= 99' }";
     let longer_run = "Set `--duration 1200s`.";
 
     #[rustfmt::skip]
     let rows = [
         ("crash = {}", MetricId::DowntimeS, longer_run),
         ("crash = {}", MetricId::ErrorRate, longer_run),
-        ("crash = {}", MetricId::LatencyMsMean, longer_run),
         ("crash = {}", MetricId::Errors, "as with `for=2m`, or limit `error_rate` instead."),
         ("remove = {}", MetricId::Errors, "run. Limit `error_rate` instead."),
     ];
     for (fault, id, expected) in rows {
         let point = point_with_recurring_outage(fault, slo, 0);
-        let advice = describe_doubt(find_doubt_about(&point, id)).to_plain();
+        let advice = advise_on(&point, id);
         assert!(advice.ends_with(expected), "{fault}, {id:?}: {advice}");
     }
 
     let overload = format!("{slo}\nworkload.arrivals.poisson.rate = '150%'");
     let point = point_with_recurring_outage("crash = {}", &overload, 0);
-    let doubt = find_doubt_about(&point, MetricId::DowntimeS);
-    assert_eq!(doubt, Doubt::Overload);
+    assert!(advise_on(&point, MetricId::DowntimeS).contains("the servers are overloaded"));
 }
 
 #[test]
@@ -87,7 +83,11 @@ fn an_outage_that_may_recur_is_judged_as_it_is_in_runs_of_20_minutes() {
         let changes =
             format!("duration = '{duration}'\nfaults.0.at = '{start}'\nslo.downtime = '<= 60s'");
         let point = point_with_recurring_outage("crash = {}", &changes, 100);
-        assert_eq!(point.judge().verdict, Some(expected), "{start} {duration}");
+        assert_eq!(
+            point.judge().verdict(),
+            Some(expected),
+            "{start} {duration}"
+        );
     }
 }
 
@@ -102,7 +102,7 @@ fn the_error_rate_of_the_whole_run_is_shown_if_it_makes_the_verdict_unclear() {
         let shows_rate = limits.contains("% (over the whole run: 3%)");
         assert_eq!(shows_rate, is_unclear, "{limits}");
 
-        let text = describe_failures(&report, &find_failures(&results.points, &report.rows));
+        let text = describe_failures(&report);
         let names_rate = text.contains("error rate <= 2.9%, over the whole run (actual: 3%)");
         assert_eq!(names_rate, is_unclear, "{text}");
     }

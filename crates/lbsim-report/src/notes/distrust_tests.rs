@@ -10,7 +10,6 @@ use sim_core::metrics::MetricId;
 use sim_core::metrics::run_metrics::RunMetrics;
 
 use crate::analysis::test_points::{QUIET_FLEET, point, replay, results, with_latencies};
-use crate::analysis::verdict::find_failures;
 use crate::analyze;
 use crate::describe::slo::describe_failures;
 
@@ -97,7 +96,7 @@ fn a_distrusted_point_passes_no_gate_and_its_verdict_names_the_option() {
         results.inputs.verb = Verb::Run;
         let report = analyze(&results);
 
-        let text = describe_failures(&report, &find_failures(&results.points, &report.rows));
+        let text = describe_failures(&report);
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(
             text.contains("SLO unclear"),

@@ -1,15 +1,31 @@
 //! Says why a verdict is unclear, and how to get a clear verdict.
 
-use lbsim_runner::results::distrust::{Distrust, Overload};
+use lbsim_runner::results::judgment::{Check, Distrust, Doubt, Judgment, Overload};
 use sim_core::settings::units::format_duration;
 
-use crate::analysis::verdict::Doubt;
 use crate::styled::text::{Text, text};
 
-/// Returns the cause of `doubt` and the advice, as whole sentences.
-pub(crate) fn describe_doubt(doubt: Doubt) -> Text {
+const SHORT_RUNS: &str = "the runs are too short. Set a longer `--duration`";
+const SHORT_LOG: &str = "the log is too short to decide it. Replay a longer log";
+
+/// Lists the causes of an unclear `judgment` with their advice, in the order in which the user should address them.
+pub(crate) fn list_advice(judgment: &Judgment) -> Vec<Text> {
+    let mut doubts: Vec<Doubt> = judgment.checks.iter().filter_map(Check::doubt).collect();
+    doubts.sort_unstable();
+
+    let reasons = judgment
+        .distrust
+        .iter()
+        .map(|it| explain(describe_distrust(*it)));
+    reasons
+        .chain(doubts.into_iter().filter_map(describe_doubt))
+        .collect()
+}
+
+/// Returns the cause of `doubt` and the advice, as whole sentences. A reason for distrust has its own text.
+fn describe_doubt(doubt: Doubt) -> Option<Text> {
     let cause = match doubt {
-        Doubt::Distrusted(distrust) => describe_distrust(distrust),
+        Doubt::Distrusted => return None,
         Doubt::Overload => {
             "the servers are overloaded, and a longer run would give worse results. Add servers, \
             or lower `--rate`"
@@ -33,16 +49,20 @@ pub(crate) fn describe_doubt(doubt: Doubt) -> Text {
             "the latency includes requests without a response. Set `--timeout` above the limit"
         }
         Doubt::NoValue => "no run has a value for a limited metric. Remove that limit",
-        Doubt::TooShort => describe_distrust(Distrust::TooShort),
-        Doubt::ShortLog => "the log is too short to decide it. Replay a longer log",
+        Doubt::ShortRuns => SHORT_RUNS,
+        Doubt::ShortLog => SHORT_LOG,
         Doubt::Noise { runs, times_ns } => {
             let mut options = format!("--replications {runs}");
             if let Some([length, warmup]) = times_ns.map(|times| times.map(format_duration)) {
                 options = format!("{options} --duration {length} --warmup {warmup}");
             }
-            return text!("The verdict is unclear. Try `{options}`.", options);
+            return Some(text!("The verdict is unclear. Try `{options}`.", options));
         }
     };
+    Some(explain(cause))
+}
+
+fn explain(cause: &str) -> Text {
     text!(
         "The verdict is unclear, because {cause}.",
         cause = Text::from_prose(cause)
@@ -102,8 +122,9 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         Distrust::OverloadedBaseline => {
             "the queues already grow before the fault. Add servers, or lower `--rate`"
         }
-        Distrust::TooShort => "the runs are too short. Set a longer `--duration`",
-        Distrust::FewRequests => {
+        Distrust::UnsettledQueues => SHORT_RUNS,
+        Distrust::FewRequests { is_log: true } => SHORT_LOG,
+        Distrust::FewRequests { is_log: false } => {
             "there are too few requests for a limited percentile. Raise `--replications`"
         }
     }

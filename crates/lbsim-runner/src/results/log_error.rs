@@ -166,8 +166,8 @@ mod tests {
         ] {
             let checks = make_point(LOG, 1.0, slo_ms).judge().checks;
             let mut checks = checks.iter();
-            let p99 = checks.find(|(limit, _)| limit.is_on(MetricId::LatencyMsP99));
-            assert_eq!(p99.expect("a limit").1, expected, "{slo_ms}");
+            let p99 = checks.find(|check| check.limit.is_on(MetricId::LatencyMsP99));
+            assert_eq!(p99.expect("a limit").verdict(), expected, "{slo_ms}");
         }
     }
 }

@@ -232,7 +232,7 @@ fn a_confirmation_gets_baselines_only_if_it_does_not_meet_its_downtime() {
             plan.all_specs().map(|spec| spec.job.has_baseline).collect();
         assert_eq!(have_baselines, expected, "{limit}");
         let point = Point::collect(&plan, &runs).remove(0);
-        assert_eq!(point.judge().verdict, Some(SloVerdict::Met), "{limit}");
+        assert_eq!(point.judge().verdict(), Some(SloVerdict::Met), "{limit}");
         let confirmed_ns = point.confirmation.map(|size| size.duration_ns);
         assert_eq!(confirmed_ns, Some(1_200 * SECOND), "{limit}");
     }
@@ -268,6 +268,6 @@ fn only_a_downtime_that_usual_bursts_could_explain_gets_a_baseline() {
         };
         let point = simulate(&Sweep::restore(inputs, Loader::default()).expect("valid"));
         assert_eq!(point.scenario.needs_baseline(), has_baseline, "{fault}");
-        assert_eq!(point.judge().verdict, Some(expected), "{fault}");
+        assert_eq!(point.judge().verdict(), Some(expected), "{fault}");
     }
 }

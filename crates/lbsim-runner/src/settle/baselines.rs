@@ -12,14 +12,14 @@
 //!
 //! Changing traffic and faults at 0 s always need the baseline. Only it shows what they do to the fleet on their own.
 
-use sim_core::metrics::MetricId;
 use sim_core::metrics::incident::{IncidentResult, LimitCounts};
 use sim_core::util::time::Nanos;
 
-use super::confirmation::{list_final_failures, only_adds_to_totals};
+use super::confirmation::only_adds_to_totals;
 use super::{MAX_RUNS, Stages};
 use crate::plan::{ReplicationSet, RunId, SharingRuns, Stage, StageSettings};
 use crate::results::Point;
+use crate::results::judgment::Span;
 use crate::results::slo::SloVerdict;
 
 const _: () = assert!(MAX_RUNS <= ReplicationSet::CAPACITY);
@@ -239,11 +239,13 @@ impl Point {
     /// Returns whether the runs fail a check whose verdict a baseline can improve. That is the limit on the downtime, or a
     /// limit for which the short time before the incident has stood in for the baseline.
     fn may_fail_without_baseline(&self) -> bool {
-        let slo = self.judge();
-        let fails_downtime = slo.checks.iter().any(|(limit, verdict)| {
-            limit.is_on(MetricId::DowntimeS) && *verdict != SloVerdict::Met
-        });
-        fails_downtime || !slo.decided_by_whole_run.is_empty()
+        self.judge().checks.iter().any(|check| {
+            check.verdict() != SloVerdict::Met
+                && matches!(
+                    check.span,
+                    Span::WorstRun | Span::IncludingIncident | Span::WithoutIncident
+                )
+        })
     }
 }
 
@@ -252,7 +254,10 @@ impl Point {
 /// caused.
 fn may_miss_by_usual_bursts(point: &Point) -> bool {
     let mut limits = 0..point.scenario.measured_limits.len();
-    point.lacks_baseline()
-        && limits.any(|limit| point.has_usual_bad_requests(limit))
-        && matches!(&list_final_failures(point)[..], [limit] if limit.is_on(MetricId::DowntimeS))
+    if !point.lacks_baseline() || !limits.any(|limit| point.has_usual_bad_requests(limit)) {
+        return false;
+    }
+    let judgment = point.judge();
+    let misses: Vec<_> = judgment.final_misses().collect();
+    matches!(misses[..], [check] if check.span == Span::WorstRun) && !judgment.has_final_distrust()
 }

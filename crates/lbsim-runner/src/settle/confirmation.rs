@@ -9,10 +9,10 @@ use super::budget::BUDGET_NS;
 use super::{MAX_RUNS, Stages};
 use crate::execute::Runs;
 use crate::plan::{Growth, StageSettings};
-use crate::results::distrust::Distrust;
 use crate::results::grid::Grid;
+use crate::results::judgment::JUDGED_NS;
 use crate::results::search::Search;
-use crate::results::slo::{JUDGED_NS, Limit, SloVerdict};
+use crate::results::slo::SloVerdict;
 use crate::results::{Point, Results};
 
 /// The lengths of a longer stage in seconds, from [`Point::find_judged_start_ns`] on. It gets the first that the budget pays for.
@@ -78,7 +78,7 @@ impl<E> Stages<'_, E> {
 
     /// Returns the most demanding point of a search's `row` that may be its result, and has not been `tried` yet.
     fn find_untried(&self, row: &[usize], tried: &BTreeSet<usize>) -> Option<usize> {
-        let verdict = |index: &usize| self.collect(*index)?.judge().verdict;
+        let verdict = |index: &usize| self.collect(*index)?.judge().verdict();
         for (position, index) in row.iter().enumerate().rev() {
             if !tried.contains(index) && self.find_confirmation(*index).is_some() {
                 return Some(*index);
@@ -123,9 +123,9 @@ impl<E> Stages<'_, E> {
     fn find_confirmation(&self, index: usize) -> Option<StageSettings> {
         let point = self
             .collect(index)
-            .filter(|point| list_final_failures(point).is_empty())?;
+            .filter(|point| point.judge().may_be_met())?;
         let needs_time = !point.is_steady()
-            || point.too_short()
+            || point.has_unsettled_queues()
             || point.downtime().is_some_and(|it| it.is_censored());
         let planned = &self.plan.points[index];
         let growth = self.plan.find_confirmation(planned, needs_time)?;
@@ -140,7 +140,7 @@ impl<E> Stages<'_, E> {
 
         // Longer runs do not change the verdict on a count.
         let mut checks = point.judge().checks.into_iter();
-        if checks.any(|(limit, verdict)| limit.is_on_count() && verdict != SloVerdict::Met) {
+        if checks.any(|check| check.limit.is_on_count() && check.verdict() != SloVerdict::Met) {
             return None;
         }
 
@@ -168,22 +168,10 @@ impl<E> Stages<'_, E> {
     }
 }
 
-/// Lists the limits that `point` fails, and that further runs would not make it meet. A miss is final, unless its cause is
-/// queues that must level off.
-pub(super) fn list_final_failures(point: &Point) -> Vec<Limit> {
-    let is_final = |(limit, verdict): &(Limit, SloVerdict)| match limit {
-        Limit::SteadyQueues if !point.scenario.is_at_capacity() => false,
-        Limit::Distrusted(distrust) => *distrust != Distrust::FewRequests,
-        _ => *verdict == SloVerdict::Missed,
-    };
-    let checks = point.judge().checks.into_iter();
-    checks.filter(is_final).map(|(limit, _)| limit).collect()
-}
-
 /// Returns whether the stage `after` has lengthened the incident of `before`, and both meet the SLO. Its totals would only
 /// make the point look worse than those that were not confirmed.
 pub(super) fn only_adds_to_totals(before: &Point, after: &Point) -> bool {
-    let is_met = |point: &Point| point.judge().verdict == Some(SloVerdict::Met);
+    let is_met = |point: &Point| point.judge().verdict() == Some(SloVerdict::Met);
     before.incident().is_some()
         && after.scenario.duration_ns > before.scenario.duration_ns
         && is_met(before)

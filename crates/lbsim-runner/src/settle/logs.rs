@@ -90,7 +90,7 @@ impl<E> Stages<'_, E> {
 fn measure_impact(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
     let downtime_s = point.downtime().map_or(0.0, |downtime| downtime.max_s);
     let [errors, p99_ms] = [MetricId::Errors, MetricId::LatencyMsP99].map(|id| point.observed(id));
-    (point.judge().verdict, [downtime_s, errors, p99_ms])
+    (point.judge().verdict(), [downtime_s, errors, p99_ms])
 }
 
 /// Returns two starts for the faults of `point`: the highest rate of its log, which makes their onset worst, and the

@@ -72,7 +72,7 @@ impl<E> Stages<'_, E> {
                 return grow_to(MAX_RUNS.min(point.find_larger_run_count()));
             }
             // More runs would not give the queues the time to settle after a recovery.
-            (Growth::MoreRuns, true) if point.too_short() => u64::MAX,
+            (Growth::MoreRuns, true) if point.has_unsettled_queues() => u64::MAX,
             (Growth::LongerRuns, false) => u64::MAX,
             (Growth::LongerRuns, true) if settling::may_be_lucky(&point) => NEGLIGIBLE_COST_NS,
             (_, true) => return None,

@@ -352,7 +352,7 @@ fn a_count_is_judged_over_the_first_stage() {
         let runs = invent_values(&mut plan, Shard::ALL, seconds);
 
         let point = Point::collect(&plan, &runs).remove(0);
-        assert_eq!(point.judge().verdict, Some(expected));
+        assert_eq!(point.judge().verdict(), Some(expected));
         assert_eq!(point.observed(MetricId::Errors) > 30.0, expected == Met);
     }
 }

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_report::analysis::report::Level;
-use lbsim_report::analysis::verdict;
 use lbsim_report::describe::assertions::describe;
 use lbsim_report::describe::notes::describe_level;
 use lbsim_report::describe::slo::describe_failures;
 use lbsim_report::exit_codes::test_exit_code;
 use lbsim_report::format::join_with_and;
 use lbsim_runner::plan::Shard;
+use lbsim_runner::results::slo::SloVerdict;
 use lbsim_runner::store::{self, Access, ResultsDir};
 use lbsim_runner::sweep::Verb;
 use lbsim_runner::util::disk;
@@ -137,7 +137,6 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         .iter()
         .filter(|check| !check.pass)
         .collect();
-    let failed_limits = verdict::find_failures(&command.results.points, &command.report.rows);
 
     if shared.quiet {
         for warning in describe_level(&command.report, Level::Warning) {
@@ -145,7 +144,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         }
     }
     let text = if shared.quiet && !shared.json {
-        let mut text = describe_failures(&command.report, &failed_limits);
+        let mut text = describe_failures(&command.report);
         text.extend(
             failed_checks
                 .iter()
@@ -157,6 +156,11 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     };
     command.print_then_write(&text, || args.write_files(&command, out.as_ref()))?;
 
-    let has_passed = failed_checks.is_empty() && failed_limits.is_empty();
+    let mut verdicts = command
+        .report
+        .rows
+        .iter()
+        .filter_map(|row| row.slo.verdict());
+    let has_passed = failed_checks.is_empty() && verdicts.all(|it| it == SloVerdict::Met);
     Ok(test_exit_code(has_passed))
 }

@@ -1,6 +1,6 @@
 //! Formats the values of a metric as the cells of a column, and collects the legend of their marks.
 
-use lbsim_runner::results::slo::{self, SloVerdict};
+use lbsim_runner::results::slo::SloVerdict;
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::Interval;
 
@@ -25,7 +25,7 @@ pub(super) struct CellStyle<'a> {
     /// Whether each cell shows the confidence interval of its value. A range is always shown.
     pub has_spread: bool,
     /// Whether a cell gets the mark `~` if its runs are too short to trust.
-    pub marks_short_runs: bool,
+    pub shows_queues: bool,
     /// The points that get no mark for their run length. See
     /// [`DroppedDimensions::settled_points`](crate::describe::dropped_dimensions::DroppedDimensions::settled_points).
     pub settled_points: &'a [usize],
@@ -42,7 +42,7 @@ impl<'a> CellStyle<'a> {
         Self {
             metric,
             has_spread,
-            marks_short_runs: false,
+            shows_queues: false,
             settled_points: &[],
             merged: &[],
             marks_unclear: false,
@@ -157,17 +157,17 @@ impl<'a> CellFormatter<'a> {
         let row = &self.report.rows[point];
         let is_settled = style.settled_points.contains(&point);
         let cell = row.cell(style.metric);
-        let is_unsettled = row.is_marked(style.metric, style.marks_short_runs) && !is_settled
-            || cell.is_some_and(|cell| cell.is_marked_for_few_requests());
+        let is_unsettled = row.is_unsettled_in(style.metric, style.shows_queues) && !is_settled
+            || cell.is_some_and(|cell| cell.is_unsettled());
 
-        let (mark, meaning) = if style.marks_unclear && row.slo.verdict == Some(SloVerdict::Unclear)
-        {
-            ("?", "? unclear verdict")
-        } else if is_unsettled {
-            ("~", UNSETTLED_LEGEND)
-        } else {
-            return String::new();
-        };
+        let (mark, meaning) =
+            if style.marks_unclear && row.slo.verdict() == Some(SloVerdict::Unclear) {
+                ("?", "? unclear verdict")
+            } else if is_unsettled {
+                ("~", UNSETTLED_LEGEND)
+            } else {
+                return String::new();
+            };
         self.legend.add(meaning);
         mark.to_owned()
     }
@@ -200,10 +200,10 @@ impl<'a> CellFormatter<'a> {
         let report = self.report;
         let row = &report.rows[point];
         let metric = style.metric;
-        let limit = match row.check_of(metric) {
-            Some((slo::Limit::Bound(bound), _)) => Some(bound.bound),
-            _ => None,
-        };
+        let limit = row
+            .slo
+            .find_check_of(metric)
+            .and_then(|check| check.limit.value());
 
         let mut text = self.cell(point, style);
         if metric.id == MetricId::DowntimeS && row.is_unrecovered() {
@@ -235,7 +235,7 @@ impl<'a> CellFormatter<'a> {
 
 /// Returns the index in `metrics` of the metric that gets the mark `~`, because runs that are too short
 /// distort it: the p99 after an incident, or else the first latency, or else the first metric.
-pub fn find_short_run_metric(metrics: &[&Metric]) -> usize {
+pub fn find_queue_metric(metrics: &[&Metric]) -> usize {
     let rank = |index: &usize| match metrics[*index].id {
         MetricId::AfterwardLatencyMsP99 => 0,
         id if id.error_rate_of_latency().is_some() => 1,

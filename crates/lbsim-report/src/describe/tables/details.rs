@@ -48,7 +48,7 @@ pub fn all_metrics(report: &Report) -> Option<Table> {
     for row in &report.rows {
         let mut cells = Vec::new();
         for metric in &measured {
-            let is_marked = metric.id.is_latency() && row.is_marked(metric, true);
+            let is_marked = metric.id.is_latency() && row.is_unsettled_in(metric, true);
             cells.push(Estimate {
                 marks: if is_marked { "~" } else { "" }.to_owned(),
                 ..metrics::format_with_spread(row, metric).into()
@@ -96,10 +96,11 @@ pub fn request_classes(report: &Report) -> Option<Captioned> {
         let cells = rows.iter().map(|(point, class)| {
             let row = &report.rows[*point];
             let cell = row.cell(class[index]);
-            let meaning = if cell.is_some_and(|cell| cell.is_marked_for_few_requests()) {
+            let meaning = if cell.is_some_and(|cell| cell.is_unsettled()) {
                 Some(FEW_REQUESTS_LEGEND)
             } else {
-                (metric.id.is_latency() && row.is_marked(metric, true)).then_some(UNSETTLED_LEGEND)
+                (metric.id.is_latency() && row.is_unsettled_in(metric, true))
+                    .then_some(UNSETTLED_LEGEND)
             };
             legend.extend(meaning);
             Estimate {

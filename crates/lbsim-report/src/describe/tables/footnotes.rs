@@ -34,7 +34,7 @@ pub(super) fn write(report: &Report, legend: &Legend, medium: Medium, width: usi
 
     // The sidebar of the page lists the limits, but not to which points they apply.
     let slos = describe_slo(report);
-    let is_for_some = report.rows.iter().any(|row| row.slo.verdict.is_none());
+    let is_for_some = report.rows.iter().any(|row| row.slo.verdict().is_none());
     if medium == Medium::Terminal || slos.len() > 1 || is_for_some {
         lines.extend(slos);
     }

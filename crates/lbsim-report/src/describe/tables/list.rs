@@ -5,7 +5,7 @@ use std::iter::once;
 
 use sim_core::metrics::Metric;
 
-use super::cells::{CellFormatter, CellStyle, find_short_run_metric};
+use super::cells::{CellFormatter, CellStyle, find_queue_metric};
 use super::footnotes;
 use super::label_columns::label_points;
 use super::legend::explain_bound;
@@ -106,11 +106,11 @@ fn metric_columns(
     };
 
     let mut columns = Vec::new();
-    let short_run_index = find_short_run_metric(&selection.shown);
+    let short_run_index = find_queue_metric(&selection.shown);
     for (index, metric) in selection.shown.iter().enumerate() {
         let has_spread = !selection.is_supporting(metric);
         columns.push(metric_column(CellStyle {
-            marks_short_runs: index == short_run_index,
+            shows_queues: index == short_run_index,
             ..CellStyle::new(metric, has_spread)
         }));
         if index == 0 && report.is_ranking() && !selection.is_incident {

@@ -4,7 +4,7 @@
 use sim_core::metrics::columns::Feature;
 use sim_core::metrics::{Metric, MetricId};
 
-use super::cells::{CellFormatter, CellStyle, find_short_run_metric};
+use super::cells::{CellFormatter, CellStyle, find_queue_metric};
 use super::footnotes;
 use super::label_columns::label_matrix_rows;
 use super::legend::explain_bound;
@@ -93,11 +93,11 @@ impl<'a> Builder<'a> {
         let mut tables = Vec::new();
         let mut has_room = true;
         let marks_unclear = report.capacity.is_some() && self.medium == Medium::Terminal;
-        let short_run_index = find_short_run_metric(&table_metrics);
+        let short_run_index = find_queue_metric(&table_metrics);
         for (index, metric) in table_metrics.into_iter().enumerate() {
             let is_first = index == 0;
             let style = CellStyle {
-                marks_short_runs: index == short_run_index
+                shows_queues: index == short_run_index
                     || metric.id.error_rate_of_latency().is_some(),
                 marks_unclear: is_first && marks_unclear,
                 traffic_unit: TrafficUnit::choose(&report.rows, metric),

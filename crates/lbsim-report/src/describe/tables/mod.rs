@@ -14,7 +14,7 @@ mod row_summary;
 mod status;
 mod versions;
 
-pub use self::cells::find_short_run_metric;
+pub use self::cells::find_queue_metric;
 pub use self::details::{all_metrics, policies, request_classes};
 pub use self::legend::{GROWING_LEGEND, LOWER_BOUND, LOWER_BOUND_LEGEND, UNSETTLED_LEGEND};
 use self::matrix::Matrices;

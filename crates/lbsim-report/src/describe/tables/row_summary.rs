@@ -44,7 +44,7 @@ pub(super) fn summarize_rows(
             columns.push(Column::text(header, limits));
         }
     } else if report.is_judged() {
-        let meets_slo = |row: &Row| row.slo.verdict == Some(SloVerdict::Met);
+        let meets_slo = |row: &Row| row.slo.verdict() == Some(SloVerdict::Met);
         let verdicts = points_by_row
             .iter()
             .map(|points| summarize_points(report, axis, points, format_verdict, meets_slo));
@@ -77,12 +77,12 @@ pub(super) fn list_summarized_texts(row: &Row) -> [Text; 3] {
 /// Returns whether the summary has something to say about `row`: errors, a verdict or a problem.
 pub(super) fn has_summary(row: &Row) -> bool {
     let has_errors = row.mean(MetricId::ErrorRate.metric()) > Some(0.0);
-    has_errors || row.slo.verdict.is_some() || !is_healthy(row)
+    has_errors || row.slo.verdict().is_some() || !is_healthy(row)
 }
 
 /// Returns whether the first table of a search marks `row`, even without a column for the results.
 pub(super) fn has_search_summary(row: &Row) -> bool {
-    row.slo.verdict == Some(SloVerdict::Unclear) || !is_healthy(row)
+    row.slo.verdict() == Some(SloVerdict::Unclear) || !is_healthy(row)
 }
 
 /// Builds the column with the highest error rate of each table row, or `None` if no point has errors.

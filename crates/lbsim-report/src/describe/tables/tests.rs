@@ -166,7 +166,10 @@ fn a_point_that_is_out_of_budget_marks_what_its_stages_wait_for() {
         let mut row = Row::new(&point("", &[]), []);
         row.settling = settling;
         row.downtime = Downtime::new(vec![0], 1).filter(|_| has_incident);
-        let marks = [row.is_marked(p99, true), row.is_marked(errors, false)];
+        let marks = [
+            row.is_unsettled_in(p99, true),
+            row.is_unsettled_in(errors, false),
+        ];
         assert_eq!(marks, expected, "{settling:?} {has_incident}");
     }
 }
@@ -182,7 +185,7 @@ fn a_percentile_of_too_few_requests_is_marked_but_keeps_its_verdict() {
         assert_eq!(point.is_unsettled(), is_marked);
         let report = analyze(&test_points::results(vec![point]));
         assert_eq!(report.rows[0].is_unsettled, is_marked);
-        assert_eq!(report.rows[0].slo.verdict, Some(SloVerdict::Met));
+        assert_eq!(report.rows[0].slo.verdict(), Some(SloVerdict::Met));
 
         let Captioned {
             table, footnotes, ..

@@ -3,7 +3,7 @@
 use sim_core::metrics::Metric;
 use sim_core::util::statistics::Interval;
 
-use super::cells::find_short_run_metric;
+use super::cells::find_queue_metric;
 use super::label_columns::label_points;
 use super::legend::{INTERVAL_LEGEND, Legend, UNSETTLED_LEGEND};
 use crate::analysis::report::Report;
@@ -72,7 +72,7 @@ pub fn paired_differences(report: &Report, width: usize) -> Option<Captioned> {
     );
 
     let mut legend = Legend::default();
-    let short_run_metric = find_short_run_metric(&comparison.metrics);
+    let queue_metric = find_queue_metric(&comparison.metrics);
     for (index, metric) in comparison.metrics.iter().enumerate() {
         let mut cells = Vec::new();
         for change in &changes {
@@ -81,7 +81,7 @@ pub fn paired_differences(report: &Report, width: usize) -> Option<Captioned> {
                 .into_iter()
                 .map(|point| &report.rows[point]);
             if cell.half_width.is_some()
-                && rows.any(|row| row.is_marked(metric, index == short_run_metric))
+                && rows.any(|row| row.is_unsettled_in(metric, index == queue_metric))
             {
                 legend.add(UNSETTLED_LEGEND);
                 cell.half_width = cell.half_width.map(|text| text + " ~");

@@ -1,12 +1,11 @@
 //! Reads the values of one metric from a report, in the form that both its bars and its curves need.
 
 use lbsim_runner::results::censor::NoResponse;
-use lbsim_runner::results::slo::Limit;
 use sim_core::metrics::Metric;
 
 use crate::analysis::report::{Report, Row};
 use crate::describe::dropped_dimensions::DroppedDimensions;
-use crate::describe::tables::{GROWING_LEGEND, find_short_run_metric};
+use crate::describe::tables::{GROWING_LEGEND, find_queue_metric};
 use crate::describe::{common, labels};
 use crate::figure::lines::{Mark, Sample};
 use crate::figure::scale::Extent;
@@ -29,7 +28,7 @@ pub(super) struct MetricValues<'a> {
     pub dropped: DroppedDimensions<'a>,
     /// Whether a value gets a mark if its runs are too short. That holds for the metric that the tables mark, and
     /// for any latency.
-    marks_short_runs: bool,
+    shows_queues: bool,
 }
 
 impl<'a> MetricValues<'a> {
@@ -44,15 +43,15 @@ impl<'a> MetricValues<'a> {
         } else {
             (1.0, metrics::label_with_unit(metric))
         };
-        let limit_of = |row: &Row| match row.check_of(metric)? {
-            (limit @ Limit::Bound(bound), _) if row.states_limit(limit) => {
-                Some(factor * bound.bound)
-            }
-            _ => None,
+        let limit_of = |row: &Row| {
+            let limit = &row.slo.find_check_of(metric)?.limit;
+            row.study
+                .states_limit(limit)
+                .then_some(factor * limit.value()?)
         };
         let limit = common(report.rows.iter().map(limit_of)).flatten();
         let charted = report.metrics.charted();
-        let is_marked_in_tables = charted[find_short_run_metric(&charted)].name == metric.name;
+        let is_marked_in_tables = charted[find_queue_metric(&charted)].name == metric.name;
         Self {
             report,
             metric,
@@ -60,7 +59,7 @@ impl<'a> MetricValues<'a> {
             axis_title,
             limit,
             dropped: DroppedDimensions::find(report, metric),
-            marks_short_runs: is_marked_in_tables || metric.id.error_rate_of_latency().is_some(),
+            shows_queues: is_marked_in_tables || metric.id.error_rate_of_latency().is_some(),
         }
     }
 
@@ -85,8 +84,7 @@ impl<'a> MetricValues<'a> {
             sample.marks.push(Mark::Errors);
         }
         let is_settled = self.dropped.settled_points().contains(&point);
-        if row.is_marked(self.metric, self.marks_short_runs) && !is_settled
-            || cell.is_marked_for_few_requests()
+        if row.is_unsettled_in(self.metric, self.shows_queues) && !is_settled || cell.is_unsettled()
         {
             sample.marks.push(Mark::Unsettled);
         }

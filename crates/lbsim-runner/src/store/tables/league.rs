@@ -91,7 +91,7 @@ fn write_scores(league: &League, csv: &mut CsvWriter<'_>) -> io::Result<()> {
                 comparison.is_near_best().to_string(),
                 comparison.has_more_errors().to_string(),
                 comparison.is_harmed.to_string(),
-                score.is_too_short.to_string(),
+                score.has_unsettled_queues.to_string(),
             ])?;
         }
     }

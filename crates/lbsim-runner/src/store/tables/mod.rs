@@ -336,7 +336,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         let verdict = point
             .verdict()
             .map_or_else(String::new, |verdict| verdict.to_string());
-        let too_short = point.is_unsettled();
+        let is_unsettled = point.is_unsettled();
         let mut censor = Censor::new(point);
 
         for run in &point.runs {
@@ -356,7 +356,7 @@ fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 seconds_cell(point.scenario.duration_ns),
                 warmup,
                 verdict.clone(),
-                too_short.to_string(),
+                is_unsettled.to_string(),
             ]);
 
             for &metric in &metrics {

@@ -1,14 +1,12 @@
 //! The reasons not to rely on a point's results. A point with such a reason meets neither its SLO nor its `[expect]`.
 
-use std::slice;
-
 use lbsim_trace::ContendedRoute;
 use sim_core::config::Scenario;
-use sim_core::metrics::{Metric, MetricId};
+use sim_core::metrics::MetricId;
 use sim_core::model::failure::RequestOutcome;
 
-use super::Point;
-use super::slo::Limit;
+use super::Check;
+use crate::results::Point;
 use crate::study::{DefaultWorkers, Expectation};
 
 /// The largest share of the requests that may contradict the stated workers. In a real
@@ -50,9 +48,12 @@ pub enum Distrust {
     /// See [`Point::is_overloaded_by_setup`].
     OverloadedBaseline,
     /// A limit is on a percentile for which the runs have too few requests.
-    FewRequests,
-    /// The runs are [too short](Point::too_short) for a latency in `[expect]`. An SLO has its limit on the queues for that.
-    TooShort,
+    FewRequests {
+        /// Whether each run replays the same requests of a log, so that more runs add none.
+        is_log: bool,
+    },
+    /// A latency in `[expect]` has [not settled](Point::has_unsettled_queues). An SLO has its limit on the queues for that.
+    UnsettledQueues,
 }
 
 impl Distrust {
@@ -74,8 +75,8 @@ impl Distrust {
             Self::UnusedTarget => "fault on unused servers",
             Self::EqualTimeouts => "equal timeouts",
             Self::OverloadedBaseline => "overloaded before the fault",
-            Self::FewRequests => "too few requests",
-            Self::TooShort => "runs too short",
+            Self::FewRequests { .. } => "too few requests",
+            Self::UnsettledQueues => "runs too short",
         }
     }
 }
@@ -103,30 +104,8 @@ pub fn find_equal_timeouts(scenario: &Scenario) -> [bool; 2] {
 }
 
 impl Point {
-    /// Lists the reasons not to rely on a verdict on the SLO, in the order in which the user should address them.
-    pub fn list_distrust(&self) -> Vec<Distrust> {
-        let mut found = self.list_distrust_of_values(self.study.slo.bounds());
-        found.extend(
-            self.limits_too_few_requests()
-                .then_some(Distrust::FewRequests),
-        );
-        found
-    }
-
-    /// Returns the first reason not to rely on the value over the whole run that `bound` limits.
-    pub fn find_distrust_of(&self, bound: &Expectation) -> Option<Distrust> {
-        let metric = bound.metric;
-        if let Some(distrust) = self.list_distrust_of_values(slice::from_ref(bound)).first() {
-            Some(*distrust)
-        } else if self.cannot_limit(metric) {
-            Some(Distrust::FewRequests)
-        } else {
-            (metric.id.is_latency() && self.too_short()).then_some(Distrust::TooShort)
-        }
-    }
-
     /// Lists the reasons not to rely on the values that `bounds` limit, however many requests the runs have.
-    fn list_distrust_of_values(&self, bounds: &[Expectation]) -> Vec<Distrust> {
+    pub(super) fn list_distrust(&self, bounds: &[Expectation]) -> Vec<Distrust> {
         let mut found = Vec::new();
         let mut add_if = |applies: bool, distrust| found.extend(applies.then_some(distrust));
 
@@ -230,21 +209,11 @@ impl Point {
         indices.any(is_unnamed)
     }
 
-    /// Returns whether `metric` is a percentile of too few requests to meet any limit.
-    fn cannot_limit(&self, metric: &Metric) -> bool {
+    /// Returns [`Distrust::FewRequests`] if `check` is on a percentile of too few requests to meet any limit.
+    pub(super) fn find_too_few_requests(&self, check: &Check) -> Option<Distrust> {
+        let metric = check.judged_metric().or_else(|| check.limit.metric())?;
+        let is_log = self.scenario.workload.has_traced_service_times();
         self.has_fewer_beyond(metric.into(), MIN_REQUESTS_BEYOND_LIMIT)
-    }
-
-    fn limits_too_few_requests(&self) -> bool {
-        let rule = self.incident_rule();
-        let is_on_too_few = |limit: &Limit| {
-            if limit.is_on(MetricId::LatencyMsP99)
-                && rule.is_some_and(|rule| rule.applies_afterward(limit))
-            {
-                return self.cannot_limit(MetricId::AfterwardLatencyMsP99.metric());
-            }
-            limit.metric().is_some_and(|it| self.cannot_limit(it))
-        };
-        self.study.slo_limits().iter().any(is_on_too_few)
+            .then_some(Distrust::FewRequests { is_log })
     }
 }

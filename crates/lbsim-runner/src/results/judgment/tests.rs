@@ -3,10 +3,14 @@
 use std::sync::Arc;
 
 use sim_core::metrics::incident::{IncidentResult, Requests};
+use sim_core::metrics::run_metrics::RunMetrics;
+use sim_core::model::slo_limit::SloLimit;
 use sim_core::util::time::{MILLISECOND, SECOND};
 
+use super::bounds::is_far_beyond;
 use super::*;
 use crate::execute::{Cost, Run};
+use crate::study::Study;
 
 const SCENARIO: &str = "duration = '100s'\npolicy = ['random', 'round_robin']
     workload.arrivals.poisson.rate = '100/s'\nfaults = [{ crash = {} }]
@@ -30,7 +34,7 @@ fn study(slo: &str) -> Study {
 fn name(limit: &Limit) -> String {
     match limit {
         Limit::Bound(it) => format!("{}{}{}", it.metric.name, it.comparison, it.bound),
-        _ => limit.name().to_owned(),
+        Limit::SteadyQueues => limit.name().to_owned(),
     }
 }
 
@@ -100,7 +104,7 @@ fn only_a_stated_limit_gives_a_verdict() {
         ("downtime_s=off", None),
         ("errors<=5", Some(SloVerdict::Missed)),
     ] {
-        assert_eq!(point(slo, "down=2").judge().verdict, expected, "{slo}");
+        assert_eq!(point(slo, "down=2").judge().verdict(), expected, "{slo}");
     }
 }
 
@@ -299,10 +303,10 @@ fn each_rule_of_the_verdict_can_decide() {
 
         let result = point(&slo, runs).judge();
         let checks = result.checks.iter();
-        let worst = checks.filter(|(_, result)| *result == verdict && verdict != Met);
-        let names: Vec<String> = worst.map(|(limit, _)| name(limit)).collect();
+        let worst = checks.filter(|check| check.verdict() == verdict && verdict != Met);
+        let names: Vec<String> = worst.map(|check| name(&check.limit)).collect();
         assert_eq!(
-            (result.verdict, &*names.join(" ")),
+            (result.verdict(), &*names.join(" ")),
             (Some(verdict), deciding),
             "{rule}"
         );
@@ -329,7 +333,11 @@ fn a_run_that_ends_before_its_last_change_is_detected_is_unclear() {
         let study = Study::parse(SCENARIO, &overrides, &|_| Err(String::new())).expect(times);
         let mut point = point("error_rate<=1%", "down=0");
         point.scenario = Arc::clone(&study.scenarios[0]);
-        assert_eq!(point.judge().verdict, Some(expected), "{times} {arrivals}");
+        assert_eq!(
+            point.judge().verdict(),
+            Some(expected),
+            "{times} {arrivals}"
+        );
     }
 }
 
@@ -340,7 +348,11 @@ fn the_result_lists_only_the_limits_that_were_applied() {
         ("down=1", "error_rate<=0.01 downtime_s<=1 queues"),
     ] {
         let result = point("error_rate<=1%", runs).judge();
-        let names: Vec<String> = result.checks.iter().map(|(limit, _)| name(limit)).collect();
+        let names: Vec<String> = result
+            .checks
+            .iter()
+            .map(|check| name(&check.limit))
+            .collect();
         assert_eq!(names.join(" "), expected);
     }
 }
@@ -367,7 +379,11 @@ fn a_baseline_that_keeps_all_faults_gives_no_limit_and_no_excuse() {
         let incident = Arc::make_mut(run.incident.as_mut().expect("an incident"));
         incident.baseline.get_or_insert_default().measured = incident.afterward.clone();
         let result = point.judge();
-        let names: Vec<String> = result.checks.iter().map(|(limit, _)| name(limit)).collect();
+        let names: Vec<String> = result
+            .checks
+            .iter()
+            .map(|check| name(&check.limit))
+            .collect();
         assert_eq!(names.join(" "), expected);
         assert_eq!(point.misses_slo_without_incident(), is_compared, "{faults}");
     }
@@ -456,7 +472,7 @@ fn the_errors_of_an_overload_are_a_lower_bound_unless_the_trace_has_ended() {
         ] {
             let bound = Expectation::parse(metric, bound).expect(bound);
             let verdicts = [Evidence::Mean, Evidence::Interval]
-                .map(|evidence| point.check_bound(&bound, evidence));
+                .map(|evidence| point.check_bound(&bound, evidence).verdict());
             let verdict = if expected {
                 SloVerdict::Unclear
             } else {
@@ -471,12 +487,14 @@ fn the_errors_of_an_overload_are_a_lower_bound_unless_the_trace_has_ended() {
 fn growing_queues_settle_only_the_limits_that_are_already_missed() {
     let check = |runs, bound| {
         let bound = Expectation::parse("success_rate", bound).expect(bound);
-        point("", runs).check_bound(&bound, Evidence::Interval)
+        point("", runs)
+            .check_bound(&bound, Evidence::Interval)
+            .verdict()
     };
     assert_eq!(check("errors=20 growing", ">= 99%"), SloVerdict::Missed);
     assert_eq!(check("errors=20 growing", "<= 99%"), SloVerdict::Met);
     let result = point("success_rate>=0.9", "down=1 growing").judge();
-    assert_eq!(result.checks[0].1, SloVerdict::Unclear);
+    assert_eq!(result.checks[0].verdict(), SloVerdict::Unclear);
     // No error rate is above 100%.
     assert_eq!(
         point("", "errors=1000 growing").mean(MetricId::ErrorRate),

@@ -4,23 +4,22 @@
 use lbsim_trace::Summary;
 use sim_core::metrics::MetricId;
 
-use super::Point;
-use super::slo::Limit;
+use super::{Check, Finding, Miss, Span};
+use crate::results::slo::Limit;
+use crate::results::{Cell, Point};
 use crate::study::Expectation;
 
 impl Point {
-    /// Lists the stated limits of the SLO that the responses with status 500 in the log break.
-    pub(super) fn list_limits_refuted_by_log(&self) -> Vec<Limit> {
-        let bounds = self.study.slo.bounds().iter();
-        let refuted = bounds.filter(|bound| self.find_refuting_error_rate(bound).is_some());
-        refuted.cloned().map(Limit::Bound).collect()
-    }
-
-    /// Returns the share of status 500 in the log, if these errors break `bound`.
-    pub fn find_refuting_error_rate(&self, bound: &Expectation) -> Option<f64> {
+    /// Returns the check of `bound` against the share of status 500 in the log, if these errors break it.
+    pub(super) fn check_logged_errors(&self, bound: &Expectation) -> Option<Check> {
         let (log, class) = self.find_logged_class(bound)?;
         let logged = log.find_error_rate(class);
-        self.is_broken_by(bound, logged).then_some(logged)
+        self.is_broken_by(bound, logged).then(|| Check {
+            limit: Limit::Bound(bound.clone()),
+            span: Span::Log,
+            value: Some(Cell::exact(logged)),
+            finding: Finding::Missed(Miss::LoggedErrors),
+        })
     }
 
     /// Returns whether the log breaks `bound` only if its [error events](Summary::error_events) are failed requests.

@@ -7,7 +7,9 @@ use sim_core::util::time::MILLISECOND;
 
 use super::*;
 use crate::execute::Executor;
+use crate::results::censor::Censor;
 use crate::results::simulate;
+use crate::study::Study;
 
 /// The servers can serve 800 requests per second, so 500 are spare. Requests hardly queue, and take 21 ms
 /// with the network delay. The default limit on the p99 is therefore 42 ms.
@@ -145,7 +147,7 @@ fn the_errors_of_the_baseline_are_no_downtime_but_still_miss_the_slo() {
 
     let downtime = point.downtime().expect("an incident");
     assert_eq!((downtime.max_s, downtime.recovered_runs), (0.0, 0));
-    assert_eq!(point.judge().verdict, Some(SloVerdict::Missed));
+    assert_eq!(point.judge().verdict(), Some(SloVerdict::Missed));
     assert!(point.misses_slo_without_incident());
 }
 
@@ -230,9 +232,13 @@ fn rare_errors_that_never_end_meet_a_limit_on_their_rate_but_not_on_their_number
         assert_eq!(errors.is_lower_bound, expected == Unclear, "{fault}");
         assert!(point.mean(MetricId::ErrorRate).is_some(), "{fault}");
 
-        for (limit, verdict) in point.judge().checks {
-            let is_on_count = limit.is_on(MetricId::Errors);
-            assert_eq!(verdict, if is_on_count { expected } else { Met }, "{fault}");
+        for check in point.judge().checks {
+            let is_on_count = check.limit.is_on(MetricId::Errors);
+            assert_eq!(
+                check.verdict(),
+                if is_on_count { expected } else { Met },
+                "{fault}"
+            );
         }
     }
 }
@@ -436,9 +442,12 @@ fn a_fault_that_ends_a_violation_does_not_excuse_it() {
         let result = point.judge();
 
         assert!(point.misses_slo_without_incident(), "{at} {more}");
-        assert_eq!(result.verdict, Some(expected), "{at} {more}");
+        assert_eq!(result.verdict(), Some(expected), "{at} {more}");
         assert_eq!(
-            result.decided_by_whole_run.is_empty(),
+            result
+                .checks
+                .iter()
+                .all(|it| it.span != Span::WithoutIncident),
             expected == Met,
             "{at} {more}"
         );
@@ -453,7 +462,7 @@ fn a_late_fault_does_not_hide_an_overload() {
         let changes =
             format!("workload.arrivals.poisson.rate = '{per_s}/s'; slo.error_rate = '<= 1%'");
         let point = simulate_fault("at = '18s', slow.factor = 1", &changes);
-        assert_eq!(point.judge().verdict == Some(SloVerdict::Met), is_met);
+        assert_eq!(point.judge().verdict() == Some(SloVerdict::Met), is_met);
         assert_eq!(Censor::new(&point).has_growing_errors(), !is_met);
     }
 }
