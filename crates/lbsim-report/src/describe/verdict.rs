@@ -44,7 +44,7 @@ pub(super) fn list_limit_names(rows: &[&Row], verdict: SloVerdict) -> Vec<String
         // Unless the fleet is full, its queues need not have grown. The runs are then too short to tell, or
         // end before their faults do.
         let needs_longer_runs = verdict == SloVerdict::Unclear && !row.scenario.is_at_capacity();
-        for check in row.slo.checks_with(verdict) {
+        for check in row.slo.own_causes(verdict) {
             names.push(match &check.limit {
                 Limit::SteadyQueues if needs_longer_runs => "run length".to_owned(),
                 _ if check.span == Span::Log => check.name().to_owned(),

@@ -72,7 +72,7 @@ fn check_stated_workers(notes: &mut Notes, point: &Point, log: &Summary) {
 fn check_traffic(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Summary) {
     let file = style::name(&log.file);
     if point.has_more_traffic_than_log()
-        && point.find_shared_bottleneck().is_none()
+        && log.fleet.contended_route.is_none()
         && log.is_log()
         && let Some(peak) = log.peaks.find_until(Nanos::MAX)
     {

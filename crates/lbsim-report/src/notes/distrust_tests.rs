@@ -1,11 +1,14 @@
 //! Tests that a point which lbsim distrusts passes no gate, and that its verdict names the way on.
 
+use std::slice;
 use std::sync::Arc;
 
 use lbsim_runner::results::Point;
+use lbsim_runner::results::log_check::mark_differing;
+use lbsim_runner::results::slo::SloVerdict;
 use lbsim_runner::study::DefaultWorkers;
 use lbsim_runner::sweep::Verb;
-use lbsim_trace::{LoggedFleet, Summary};
+use lbsim_trace::{ContendedRoute, LoggedFleet, Summary};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::run_metrics::RunMetrics;
 
@@ -42,6 +45,76 @@ fn with_run(mut point: Point, edit: fn(&mut RunMetrics)) -> Point {
     point
 }
 
+/// Gives `point` a check of its log with this mean latency. The log has 100 ms.
+fn differ_from_log(mut point: Point, mean_ms: f64) -> Point {
+    let values = [
+        (MetricId::LatencyMsMean, mean_ms),
+        (MetricId::LatencyMsP99, 400.0),
+    ];
+    mark_differing(
+        slice::from_mut(&mut point),
+        &[replay(QUIET_FLEET, "", &values)],
+    );
+    point
+}
+
+/// Gives `point` a p99 beyond its limit, and a mean latency of 100 ms of which requests wait `wait_ms`.
+fn miss(mut point: Point, wait_ms: f64) -> Point {
+    point.runs[0].outcome = Ok(RunMetrics::from_values([
+        (MetricId::LatencyMsP99, 2_000.0),
+        (MetricId::LatencyMsMean, 100.0),
+        (MetricId::WaitMsMean, wait_ms),
+        (MetricId::ErrorRate, 0.0),
+        (MetricId::PeakNodeCores, 2.0),
+    ]));
+    point
+}
+
+#[test]
+fn results_that_may_be_too_bad_miss_no_limit_unless_the_requests_hardly_wait() {
+    use SloVerdict::{Met, Missed, Unclear};
+    let on_log = |edit| gate_on_log(QUIET_FLEET, "", edit);
+    let contended = |workers, scale_rate: f64| {
+        let contended_route = Some(ContendedRoute {
+            line: 1,
+            slowdown: 0.5,
+        });
+        let fleet = LoggedFleet {
+            workers,
+            contended_route,
+            ..QUIET_FLEET
+        };
+        gate_on_log(
+            fleet,
+            &format!("workload.arrivals.trace.scale_rate = {scale_rate}"),
+            |_| {},
+        )
+    };
+
+    // The verdicts on healthy results, and on a miss with long waits.
+    #[rustfmt::skip]
+    let rows = [
+        (with_workers(DefaultWorkers::Assumed(4), ""), [Unclear, Unclear]),
+        (with_workers(DefaultWorkers::Pool(4), ""), [Met, Missed]),
+        (on_log(|log| log.fleet.pool_as_one_server = Some(4)), [Unclear, Unclear]),
+        (on_log(|log| log.fleet.early_share = 0.5), [Unclear, Unclear]),
+        (differ_from_log(on_log(|_| {}), 200.0), [Unclear, Unclear]),
+        (differ_from_log(on_log(|_| {}), 50.0), [Unclear, Missed]),
+        (contended(None, 1.5), [Unclear, Unclear]),
+        (contended(Some(4), 1.5), [Unclear, Missed]),
+        (contended(None, 1.0), [Met, Unclear]),
+        (contended(Some(4), 1.0), [Met, Missed]),
+    ];
+    for (row, (point, [healthy, waiting])) in rows.into_iter().enumerate() {
+        let points = [miss(point.clone(), 2.99), miss(point.clone(), 3.01), point];
+        let verdicts = points.map(|point| point.judge().verdict());
+        assert_eq!(verdicts, [Missed, waiting, healthy].map(Some), "{row}");
+    }
+
+    let lacks_cores = with_workers(DefaultWorkers::Assumed(4), "balancers.cpu.cores = 1");
+    assert_eq!(miss(lacks_cores, 50.0).judge().verdict(), Some(Missed));
+}
+
 #[test]
 fn a_distrusted_point_passes_no_gate_and_its_verdict_names_the_option() {
     let fewer = "servers.0.count = 3";
@@ -49,10 +122,7 @@ fn a_distrusted_point_passes_no_gate_and_its_verdict_names_the_option() {
         early_share,
         ..QUIET_FLEET
     };
-    let differing = Point {
-        differs_from_log: true,
-        ..gate_on_log(QUIET_FLEET, "", |_| {})
-    };
+    let differing = differ_from_log(gate_on_log(QUIET_FLEET, "", |_| {}), 50.0);
     let unused = |servers: &str| {
         let fault = format!("faults = [{{ crash.servers = {servers} }}]");
         with_run(gate(&fault), |run| run.faults_on_unused_servers.push(0))

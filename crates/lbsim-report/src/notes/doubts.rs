@@ -89,18 +89,18 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         Distrust::TooFewWorkers => {
             "the log contradicts `workload.arrivals.trace.workers`. Raise or remove that key"
         }
-        Distrust::AssumedWorkers => {
+        Distrust::AssumedWorkers(_) => {
             "the trace does not show the workers of a server. State them with `--concurrency`"
         }
         Distrust::UnconfirmedWorkers => {
             "the scenario has more workers per server than the log shows. Correct its `concurrency`, or confirm it \
             with `--concurrency`"
         }
-        Distrust::DiffersFromLog => {
+        Distrust::DiffersFromLog(_) => {
             "no replay reproduces the log. Include your current `--policy` and `--balancers`, or describe the \
             servers with `--service-time` and `--concurrency`"
         }
-        Distrust::SharedBottleneck => {
+        Distrust::SharedBottleneck(..) => {
             "the requests of one route slow each other down. Replay a log or a load test at this traffic, or \
             state its times with `--service-time`"
         }

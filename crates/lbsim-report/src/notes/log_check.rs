@@ -1,7 +1,7 @@
 //! The notes about a replay that differs from its log, or that no run compares with its log.
 
 use lbsim_runner::results::censor::Reading;
-use lbsim_runner::results::log_check::{Comparison, MAX_DEVIATION, find_difference};
+use lbsim_runner::results::log_check::Comparison;
 use lbsim_runner::results::{Point, Results};
 use lbsim_trace::Summary;
 use sim_core::util::format::unique;
@@ -30,8 +30,8 @@ pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {
         if !results.log_checks.iter().any(replays_log) && log.is_log() {
             explain_missing_check(notes, log);
         }
-        if let Some(closest) = find_difference(&results.log_checks, log) {
-            notes.add(NoteKind::DiffersFromLog, describe(&closest));
+        if let Some(closest) = points[notes.points[0]].difference_from_log {
+            notes.add(NoteKind::DiffersFromLog, describe(&closest, log));
         }
     }
 }
@@ -60,7 +60,7 @@ fn explain_missing_check(notes: &mut Notes, log: &Summary) {
 }
 
 /// Returns the warning that the check differs from its log.
-fn describe(comparison: &Comparison<'_>) -> Text {
+fn describe(comparison: &Comparison, log: &Summary) -> Text {
     let format_ns = |ns: Nanos| format_rounded_duration(ns as f64);
     let difference = if comparison.latency_excess() > 1.0 {
         format!(
@@ -79,19 +79,18 @@ fn describe(comparison: &Comparison<'_>) -> Text {
     };
     text!(
         "With the servers and the traffic of the log {file}, {difference}. {remedy}",
-        file = style::name(&comparison.log.file),
+        file = style::name(&log.file),
         difference,
-        remedy = suggest_remedy(comparison)
+        remedy = suggest_remedy(comparison, log)
     )
 }
 
 /// Says what to change so that a check reproduces the log.
-fn suggest_remedy(comparison: &Comparison<'_>) -> Text {
-    let fleet = &comparison.log.fleet;
+fn suggest_remedy(comparison: &Comparison, log: &Summary) -> Text {
+    let fleet = &log.fleet;
     let advice =
         text!("Add your current policy to `--policy` if it is missing, and check `--balancers`.");
-    let [of_mean, of_p99] = comparison.deviations();
-    if of_mean.max(of_p99) <= MAX_DEVIATION {
+    if !comparison.is_too_slow() {
         text!(
             "{advice} Other causes are a slow server and sticky sessions.",
             advice
@@ -118,6 +117,7 @@ fn format_reading(latency_ms: Reading) -> String {
 
 #[cfg(test)]
 mod tests {
+    use lbsim_runner::results::log_check::mark_differing;
     use lbsim_trace::LoggedFleet;
     use sim_core::metrics::MetricId;
     use sim_core::util::time::MILLISECOND;
@@ -139,6 +139,7 @@ mod tests {
     fn compare(fleet: LoggedFleet, checks_ms: &[[f64; 3]]) -> Vec<String> {
         let mut results = results(vec![replay(fleet, "", &[])]);
         results.log_checks = checks_ms.iter().map(|ms| make_check(fleet, *ms)).collect();
+        mark_differing(&mut results.points, &results.log_checks);
 
         let mut notes = Notes::default();
         compare_with_logs(&mut notes, &results);

@@ -12,14 +12,14 @@ use super::censor::Reading;
 
 /// The replay of the logged fleet may differ from its log by this fraction. Near saturation, two real runs
 /// already differ by about 15%.
-pub const MAX_DEVIATION: f64 = 0.25;
+const MAX_DEVIATION: f64 = 0.25;
 
 /// The logged requests may wait for a worker this many times as long as in the replay, plus
 /// [`NEGLIGIBLE_WAIT_SHARE`]. Sticky sessions gave a factor of 18, although the latency was only 19% off.
 const MAX_WAIT_FACTOR: f64 = 2.0;
 
 /// A wait of this share of the mean latency hardly changes a forecast.
-const NEGLIGIBLE_WAIT_SHARE: f64 = 0.03;
+pub(super) const NEGLIGIBLE_WAIT_SHARE: f64 = 0.03;
 
 /// Returns the workers per server that `fleet` has measurably had: its pool, or else the fewest that it supports. Queueing
 /// in the logged times inflates the latter, so they count only without a slowdown.
@@ -31,31 +31,35 @@ pub(crate) fn find_measured_workers(fleet: &LoggedFleet) -> Option<u32> {
 
 /// Returns the closest of the `checks` of `log`, if they all differ from it. One good check is enough, because the others
 /// may have settings that the user only considers.
-pub fn find_difference<'r>(checks: &'r [Point], log: &Summary) -> Option<Comparison<'r>> {
-    let comparisons = checks.iter().filter_map(Comparison::new);
-    let own = comparisons.filter(|comparison| comparison.log == log);
-    let closest = own.min_by(|a, b| a.excess().total_cmp(&b.excess()))?;
+pub(crate) fn find_difference(checks: &[Point], log: &Summary) -> Option<Comparison> {
+    let own = checks
+        .iter()
+        .filter(|check| check.study.trace_summary.as_deref() == Some(log));
+    let closest = own
+        .filter_map(Comparison::new)
+        .min_by(|a, b| a.excess().total_cmp(&b.excess()))?;
     (closest.excess() > 1.0).then_some(closest)
 }
 
-/// Sets [`Point::differs_from_log`] in each of `points`.
-pub(super) fn mark_differing(points: &mut [Point], checks: &[Point]) {
-    let logs = checks.iter().map(|check| &check.study.trace_summary);
-    let mut differing = unique(logs.flatten());
-    differing.retain(|log| find_difference(checks, log).is_some());
-
-    for point in points {
-        let log = point.study.trace_summary.as_ref();
-        point.differs_from_log = log.is_some_and(|log| differing.contains(&log));
+/// Sets [`Point::difference_from_log`] in each of `points`.
+pub fn mark_differing(points: &mut [Point], checks: &[Point]) {
+    for log in unique(
+        checks
+            .iter()
+            .filter_map(|check| check.study.trace_summary.as_ref()),
+    ) {
+        let difference = find_difference(checks, log);
+        for point in &mut *points {
+            if point.study.trace_summary.as_ref() == Some(log) {
+                point.difference_from_log = difference;
+            }
+        }
     }
 }
 
 /// The latency of a log check, beside that of its log.
-pub struct Comparison<'r> {
-    /// The log check.
-    pub check: &'r Point,
-    /// The log that it replays.
-    pub log: &'r Summary,
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Comparison {
     /// The latency in the log.
     pub logged: LoggedLatency,
     /// The simulated mean latency.
@@ -64,15 +68,15 @@ pub struct Comparison<'r> {
     pub p99_ms: Reading,
     /// The mean time for which the simulated requests wait.
     pub wait_ns: f64,
+    round_trip_ns: f64,
 }
 
-impl<'r> Comparison<'r> {
+impl Comparison {
     /// Returns `None` if `check` has no results.
-    pub(crate) fn new(check: &'r Point) -> Option<Self> {
+    pub(crate) fn new(check: &Point) -> Option<Self> {
         let log = check.study.trace_summary.as_deref()?;
         Some(Self {
-            check,
-            log,
+            round_trip_ns: check.scenario.network.round_trip_ns(),
             logged: log.fleet.latency?,
             mean_ms: check.read(MetricId::LatencyMsMean)?,
             p99_ms: check.read(MetricId::LatencyMsP99)?,
@@ -81,12 +85,16 @@ impl<'r> Comparison<'r> {
     }
 
     /// Returns by which fractions the mean and the p99 are higher than in the log, or lower if they are negative.
-    pub fn deviations(&self) -> [f64; 2] {
-        let round_trip_ns = self.check.scenario.network.round_trip_ns();
+    fn deviations(&self) -> [f64; 2] {
         [
-            measure_deviation(self.mean_ms, self.logged.mean_ns, round_trip_ns),
-            measure_deviation(self.p99_ms, self.logged.p99_ns, round_trip_ns),
+            measure_deviation(self.mean_ms, self.logged.mean_ns, self.round_trip_ns),
+            measure_deviation(self.p99_ms, self.logged.p99_ns, self.round_trip_ns),
         ]
+    }
+
+    /// Returns whether the check is clearly slower than its log.
+    pub fn is_too_slow(&self) -> bool {
+        self.deviations().iter().any(|it| *it > MAX_DEVIATION)
     }
 
     /// Returns how far the latency is from that of the log, as a multiple of what is acceptable.

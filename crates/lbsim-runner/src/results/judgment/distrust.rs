@@ -1,12 +1,13 @@
 //! The reasons not to rely on a point's results. A point with such a reason meets neither its SLO nor its `[expect]`.
 
-use lbsim_trace::ContendedRoute;
+use lbsim_trace::{ContendedRoute, Summary};
 use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
 use sim_core::model::failure::RequestOutcome;
 
 use super::Check;
 use crate::results::Point;
+use crate::results::log_check::Comparison;
 use crate::study::{DefaultWorkers, Expectation};
 
 /// The largest share of the requests that may contradict the stated workers. In a real
@@ -18,7 +19,7 @@ const MAX_EARLY_SHARE: f64 = 0.2;
 const MIN_REQUESTS_BEYOND_LIMIT: f64 = 3.0;
 
 /// A reason not to rely on the results of a point.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Distrust {
     /// The logged times include queueing, which cannot be subtracted because the log names no servers.
     QueueInLog,
@@ -30,14 +31,15 @@ pub enum Distrust {
     ErrorEvents,
     /// See [`Point::has_too_few_logged_workers`].
     TooFewWorkers,
-    /// See [`Point::find_assumed_workers`].
-    AssumedWorkers,
+    /// The results depend on these workers per server, which neither the user nor a log has given.
+    AssumedWorkers(DefaultWorkers),
     /// See [`SettingsAudit::exceeds_logged_workers`](crate::study::audit::SettingsAudit::exceeds_logged_workers).
     UnconfirmedWorkers,
-    /// See [`Point::differs_from_log`].
-    DiffersFromLog,
-    /// See [`Point::find_shared_bottleneck`].
-    SharedBottleneck,
+    /// See [`Point::difference_from_log`].
+    DiffersFromLog(Comparison),
+    /// The requests of a route of the log slow each other down, but a replay keeps their logged times. With more traffic,
+    /// their true times can be many times longer. Without a known pool, they may include queueing, which then counts twice.
+    SharedBottleneck(ContendedRoute, Bias),
     /// See [`Point::find_omitted_overload`].
     Omitted(Overload),
     /// In some run, lbsim has chosen only servers without requests for a fault.
@@ -56,7 +58,40 @@ pub enum Distrust {
     UnsettledQueues,
 }
 
+/// The direction in which distrusted results can be wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bias {
+    /// The real results can be worse, so the point meets no limit.
+    TooGood,
+    /// The real results can be better, so the simulated queues miss no limit.
+    TooBad,
+    /// Both are possible.
+    Either,
+}
+
 impl Distrust {
+    /// Returns the direction in which the results can be wrong.
+    pub fn bias(self) -> Bias {
+        match self {
+            Self::QueueInLog
+            | Self::SeveralBackends
+            | Self::TooFewWorkers
+            | Self::AssumedWorkers(_) => Bias::Either,
+            Self::DiffersFromLog(comparison) if comparison.is_too_slow() => Bias::Either,
+            Self::SharedBottleneck(_, bias) => bias,
+            Self::StreamedResponses
+            | Self::ErrorEvents
+            | Self::UnconfirmedWorkers
+            | Self::DiffersFromLog(_)
+            | Self::Omitted(_)
+            | Self::UnusedTarget
+            | Self::EqualTimeouts
+            | Self::OverloadedBaseline
+            | Self::FewRequests { .. }
+            | Self::UnsettledQueues => Bias::TooGood,
+        }
+    }
+
     /// Returns a few words that name the reason in a verdict.
     pub const fn name(self) -> &'static str {
         match self {
@@ -65,10 +100,10 @@ impl Distrust {
             Self::StreamedResponses => "streamed responses",
             Self::ErrorEvents => "incomplete 5xx lines",
             Self::TooFewWorkers => "too few logged workers",
-            Self::AssumedWorkers => "assumed workers",
+            Self::AssumedWorkers(_) => "assumed workers",
             Self::UnconfirmedWorkers => "more workers than the log",
-            Self::DiffersFromLog => "replay differs from log",
-            Self::SharedBottleneck => "shared bottleneck",
+            Self::DiffersFromLog(_) => "replay differs from log",
+            Self::SharedBottleneck(..) => "shared bottleneck",
             Self::Omitted(Overload::Cores) => "overloaded load balancer",
             Self::Omitted(Overload::ListenQueue) => "full listen queue",
             Self::Omitted(Overload::SlowStart) => "slow start of maxconn",
@@ -105,48 +140,58 @@ pub fn find_equal_timeouts(scenario: &Scenario) -> [bool; 2] {
 
 impl Point {
     /// Lists the reasons not to rely on the values that `bounds` limit, however many requests the runs have.
-    pub(super) fn list_distrust(&self, bounds: &[Expectation]) -> Vec<Distrust> {
-        let mut found = Vec::new();
-        let mut add_if = |applies: bool, distrust| found.extend(applies.then_some(distrust));
+    pub fn list_distrust(&self, bounds: &[Expectation]) -> Vec<Distrust> {
+        let log = self.study.trace_summary.as_deref();
+        let if_logged =
+            |holds: fn(&Summary) -> bool, distrust| log.is_some_and(holds).then_some(distrust);
+        let is_ambiguous = self.may_lack_logged_traffic()
+            || bounds
+                .iter()
+                .any(|bound| self.depends_on_error_events(bound));
 
-        if let Some(log) = &self.study.trace_summary {
-            add_if(log.fleet.pool_as_one_server.is_some(), Distrust::QueueInLog);
-            add_if(log.several_backends.is_some(), Distrust::SeveralBackends);
-            add_if(log.long_responses.is_some(), Distrust::StreamedResponses);
-        }
-        let is_ambiguous = |bound| self.depends_on_error_events(bound);
-        add_if(
-            self.may_lack_logged_traffic() || bounds.iter().any(is_ambiguous),
-            Distrust::ErrorEvents,
-        );
-        add_if(self.has_too_few_logged_workers(), Distrust::TooFewWorkers);
-        add_if(
-            self.find_assumed_workers().is_some(),
-            Distrust::AssumedWorkers,
-        );
-        add_if(
-            self.audit.exceeds_logged_workers,
-            Distrust::UnconfirmedWorkers,
-        );
-        add_if(self.differs_from_log, Distrust::DiffersFromLog);
-        add_if(
-            self.find_shared_bottleneck().is_some(),
-            Distrust::SharedBottleneck,
-        );
-        if let Some(overload) = self.find_omitted_overload() {
-            add_if(true, Distrust::Omitted(overload));
-        }
-        add_if(self.has_chosen_unused_servers(), Distrust::UnusedTarget);
-        add_if(self.has_racing_timeouts(), Distrust::EqualTimeouts);
-        add_if(self.is_overloaded_by_setup(), Distrust::OverloadedBaseline);
-        found
+        let found = [
+            if_logged(
+                |log| log.fleet.pool_as_one_server.is_some(),
+                Distrust::QueueInLog,
+            ),
+            if_logged(
+                |log| log.several_backends.is_some(),
+                Distrust::SeveralBackends,
+            ),
+            if_logged(
+                |log| log.long_responses.is_some(),
+                Distrust::StreamedResponses,
+            ),
+            is_ambiguous.then_some(Distrust::ErrorEvents),
+            self.has_too_few_logged_workers()
+                .then_some(Distrust::TooFewWorkers),
+            self.find_assumed_workers().map(Distrust::AssumedWorkers),
+            self.audit
+                .exceeds_logged_workers
+                .then_some(Distrust::UnconfirmedWorkers),
+            self.difference_from_log.map(Distrust::DiffersFromLog),
+            self.find_shared_bottleneck(),
+            self.find_omitted_overload().map(Distrust::Omitted),
+            self.has_chosen_unused_servers()
+                .then_some(Distrust::UnusedTarget),
+            self.has_racing_timeouts()
+                .then_some(Distrust::EqualTimeouts),
+            self.is_overloaded_by_setup()
+                .then_some(Distrust::OverloadedBaseline),
+        ];
+        found.into_iter().flatten().collect()
     }
 
-    /// Returns the route of the log whose requests slow each other down, if the point has more traffic than the log. A
-    /// replay keeps their logged times, so its latency can be many times too low.
-    pub fn find_shared_bottleneck(&self) -> Option<ContendedRoute> {
-        let route = self.study.trace_summary.as_ref()?.fleet.contended_route;
-        route.filter(|_| self.has_more_traffic_than_log())
+    /// Returns [`Distrust::SharedBottleneck`], if the log shows one that can make the results wrong.
+    pub fn find_shared_bottleneck(&self) -> Option<Distrust> {
+        let fleet = self.study.trace_summary.as_ref()?.fleet;
+        let bias = match (self.has_more_traffic_than_log(), fleet.workers) {
+            (true, Some(_)) => Bias::TooGood,
+            (true, None) => Bias::Either,
+            (false, None) => Bias::TooBad,
+            (false, Some(_)) => return None,
+        };
+        Some(Distrust::SharedBottleneck(fleet.contended_route?, bias))
     }
 
     /// Returns the overload that the results omit, if there is one.

@@ -29,9 +29,10 @@ use sim_core::util::time::{Nanos, SECOND};
 
 pub use self::bounds::Evidence;
 pub use self::check::{Check, Finding, Miss, Span};
-pub use self::distrust::{Distrust, Overload, find_equal_timeouts};
+pub use self::distrust::{Bias, Distrust, Overload, find_equal_timeouts};
 pub use self::doubt::Doubt;
 use super::Point;
+use super::log_check::NEGLIGIBLE_WAIT_SHARE;
 use super::slo::{IncidentRule, Limit, LimitKind, SloVerdict};
 use crate::study::Expectation;
 
@@ -44,7 +45,7 @@ const MINUTE: Nanos = 60 * SECOND;
 pub struct Judgment {
     /// The limits that apply. A limit on the downtime applies only to an incident. Without an SLO, there are none.
     pub checks: Vec<Check>,
-    /// The reasons not to rely on the results, in the order in which the user should address them.
+    /// The reasons for which the verdict does not rely on the results, in the order in which the user should address them.
     pub distrust: Vec<Distrust>,
     /// The part of each run to which the limits apply, or `None` without an incident.
     pub rule: Option<IncidentRule>,
@@ -65,6 +66,12 @@ impl Judgment {
     pub fn checks_with(&self, verdict: SloVerdict) -> impl Iterator<Item = &Check> {
         let checks = self.checks.iter();
         checks.filter(move |check| check.verdict() == verdict)
+    }
+
+    /// Returns the checks with this `verdict`, except those that the distrust explains.
+    pub fn own_causes(&self, verdict: SloVerdict) -> impl Iterator<Item = &Check> {
+        self.checks_with(verdict)
+            .filter(|check| check.doubt() != Some(Doubt::Distrusted))
     }
 
     /// Returns the worst of the checks of `limit`.
@@ -103,18 +110,6 @@ impl Judgment {
     pub fn may_be_met(&self) -> bool {
         self.final_misses().next().is_none() && !self.has_final_distrust()
     }
-
-    /// Gives the distrust as the cause of each finding that it explains.
-    fn apply_distrust(mut self) -> Self {
-        let mut reasons = self.distrust.iter();
-        let omits_overload = reasons.any(|reason| matches!(reason, Distrust::Omitted(_)));
-        for check in &mut self.checks {
-            if omits_overload && check.verdict() == SloVerdict::Unclear {
-                check.finding = Finding::Unclear(Doubt::Distrusted);
-            }
-        }
-        self
-    }
 }
 
 impl Point {
@@ -141,13 +136,7 @@ impl Point {
             );
         }
 
-        let rule = self.incident_rule();
-        Judgment {
-            checks,
-            distrust,
-            rule,
-        }
-        .apply_distrust()
+        self.apply_distrust(checks, distrust)
     }
 
     /// Judges the runs of this point by a bound of `[expect]`. The first check has the simulated value.
@@ -161,12 +150,38 @@ impl Point {
 
         let mut checks = vec![check];
         checks.extend(self.check_logged_errors(bound));
+        self.apply_distrust(checks, distrust)
+    }
+
+    /// Returns the judgment in which `distrust` is the cause of each finding of `checks` that it can explain.
+    ///
+    /// A wrong model of the servers makes the results worse only through its queues. A miss therefore stands if the
+    /// requests hardly wait.
+    fn apply_distrust(&self, mut checks: Vec<Check>, mut distrust: Vec<Distrust>) -> Judgment {
+        let omits_overload = distrust.iter().any(|it| matches!(it, Distrust::Omitted(_)));
+        let may_be_too_bad = distrust.iter().any(|it| it.bias() != Bias::TooGood)
+            && self.observed(MetricId::WaitMsMean)
+                >= NEGLIGIBLE_WAIT_SHARE * self.observed(MetricId::LatencyMsMean);
+
+        let mut has_explained = false;
+        for check in &mut checks {
+            let is_explained = match check.finding {
+                Finding::Met | Finding::Missed(Miss::LoggedErrors | Miss::Cores) => false,
+                Finding::Missed(_) => may_be_too_bad,
+                Finding::Unclear(_) => may_be_too_bad || omits_overload,
+            };
+            if is_explained {
+                check.finding = Finding::Unclear(Doubt::Distrusted);
+                has_explained = true;
+            }
+        }
+
+        distrust.retain(|it| it.bias() != Bias::TooBad || has_explained && may_be_too_bad);
         Judgment {
             checks,
             distrust,
-            rule: None,
+            rule: self.incident_rule(),
         }
-        .apply_distrust()
     }
 
     /// Checks one limit of the SLO. Returns `None` if it does not apply.
