@@ -65,7 +65,7 @@ mod tests {
         let verdicts: Vec<_> = report.rows.iter().map(|row| row.slo.verdict()).collect();
         assert_eq!(
             verdicts,
-            [Some(Missed), Some(Met), Some(Met), Some(Met), None]
+            [Some(Missed), Some(Met), Some(Unclear), Some(Met), None]
         );
     }
 
@@ -88,7 +88,7 @@ mod tests {
                     format!("{SLO}\nbalancers = {{ count = {count}, cpu.cores = {cores} }}");
                 points.push(Point {
                     axis_values: vec![count.to_string()],
-                    ..needing(5.0 / f64::from(count), &changes)
+                    ..needing(4.5 / f64::from(count), &changes)
                 });
             }
 

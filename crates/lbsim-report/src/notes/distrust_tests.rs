@@ -179,13 +179,29 @@ fn a_distrusted_point_passes_no_gate_and_its_verdict_names_the_option() {
 }
 
 #[test]
-fn a_load_balancer_without_enough_cores_has_no_latency_errors_or_goodput() {
-    for (needed, expected) in [(2.0, false), (2.01, true)] {
+fn a_load_balancer_from_80_percent_of_its_cores_has_no_latency_errors_or_goodput() {
+    for (needed, expected) in [(1.59, false), (1.6, true)] {
         let values = [&HEALTHY[..], &[(MetricId::PeakNodeCores, needed)]].concat();
         let point = point("balancers.cpu.cores = 2", &values);
         let are_censored = HEALTHY.map(|(id, _)| point.mean(id).is_none());
         assert_eq!(are_censored, [expected; 3], "{needed}");
         assert_eq!(point.mean(MetricId::PeakNodeCores), Some(needed));
+    }
+}
+
+/// The two load balancers pass 2 x 0.5 / 20 ms = 50 requests per second. The run has 1,000 requests.
+#[test]
+fn the_steady_traffic_beyond_the_cores_counts_as_errors() {
+    use MetricId::{ErrorRate, Errors, PeakNodeCores, SuccessRate};
+    for (arrivals, expected) in [
+        ("poisson.rate = '200/s'", [0.75, 0.25, 750.0]),
+        ("poisson.rate = '50/s'", [0.0, 1.0, 0.0]),
+        ("ramp = { from = '1/s', to = '200/s', over = '9s' }", [0.0, 1.0, 0.0]),
+    ] {
+        let keys = format!("balancers.cpu = {{ cores = 0.5, per_request = '20ms' }}\nworkload.arrivals.{arrivals}");
+        let point = point(&keys, &[(PeakNodeCores, 2.0), (ErrorRate, 0.0), (SuccessRate, 1.0), (Errors, 0.0)]);
+        let values = [ErrorRate, SuccessRate, Errors].map(|id| point.read(id).expect("a value").estimate.mean);
+        assert_eq!(values, expected, "{arrivals}");
     }
 }
 

@@ -105,7 +105,7 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
             state its times with `--service-time`"
         }
         Distrust::Omitted(Overload::Cores) => {
-            "a load balancer lacks cores. Raise `--balancers` or `balancers.cpu.cores`"
+            "a load balancer needs 80% of its cores or more. Raise `--balancers` or `balancers.cpu.cores`"
         }
         Distrust::Omitted(Overload::ListenQueue) => {
             "the listen queue overflows. Raise `max_connections`, or set `max_pending`"

@@ -6,6 +6,7 @@
 
 use std::cell::OnceCell;
 
+use sim_core::config::Arrivals;
 use sim_core::metrics::incident::downtime::{
     Downtime, do_errors_continue, has_lasting_cause_of_errors,
 };
@@ -230,8 +231,8 @@ impl<'p> Censor<'p> {
         if is_upper_bound {
             estimate = estimate.without_half_width();
         }
-        if is_upper_bound && matches!(cutoff, Some(Cutoff::Goodput)) {
-            estimate.mean = estimate.mean.min(self.find_cpu_limit_per_s());
+        if is_cut_off && let Some(cutoff) = cutoff {
+            estimate.mean = self.limit_by_cores(cutoff, metric, estimate.mean);
         }
 
         Reading {
@@ -241,11 +242,29 @@ impl<'p> Censor<'p> {
         }
     }
 
-    /// Returns the most requests per second that the cores of all load balancers can pass.
-    fn find_cpu_limit_per_s(&self) -> f64 {
-        let nodes = &self.point.scenario.nodes;
-        let cores = nodes.cpu.cores.unwrap_or(f64::INFINITY) * f64::from(nodes.count);
-        cores / seconds(nodes.cpu.per_request_ns)
+    /// Returns the simulated `value` of `metric`, or a worse one if the cores of all load balancers cannot pass as many
+    /// requests. In steady traffic, the others must fail, whereas a real proxy may absorb a short spike.
+    fn limit_by_cores(&self, cutoff: Cutoff, metric: MetricRef<'_>, value: f64) -> f64 {
+        let scenario = &self.point.scenario;
+        let Some(cores) = scenario.nodes.cpu.cores else {
+            return value;
+        };
+        let max_per_s = cores * f64::from(scenario.nodes.count) / seconds(scenario.nodes.cpu.per_request_ns);
+
+        let is_open_loop = scenario.closed_loops().all(|clients| clients.is_none());
+        let min_error_rate = match scenario.workload.arrivals {
+            Arrivals::Poisson { rate } | Arrivals::Constant { rate } if is_open_loop => 1.0 - max_per_s / rate,
+            _ => 0.0,
+        };
+        match cutoff {
+            Cutoff::Goodput => value.min(max_per_s),
+            Cutoff::ErrorRate => value.max(min_error_rate),
+            Cutoff::SuccessRate => value.min(1.0 - min_error_rate),
+            Cutoff::Errors(None) if !self.is_part => {
+                value.max(min_error_rate * self.mean_in_scope(MetricId::Arrived, metric))
+            }
+            _ => value,
+        }
     }
 
     /// Returns whether a longer run, or an overload that lbsim omits, can give a worse value of `metric` than `value`.
