@@ -2,54 +2,37 @@
 //! effect of more traffic.
 
 use lbsim_runner::results::Point;
-use lbsim_runner::study::DefaultWorkers;
 use lbsim_trace::Summary;
 use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::util::time::Nanos;
 
 use super::Notes;
 use crate::analysis::report::NoteKind;
-use crate::format::number::{count, pluralize};
+use crate::format::number::count;
 use crate::styled::style;
 use crate::styled::text::text;
 
 /// Names what the forecast of `point` assumes beyond its log, if it replays a log.
 pub(super) fn check(notes: &mut Notes, point: &Point) {
+    check_default_workers(notes, point);
     if let Arrivals::Trace(trace) = &point.scenario.workload.arrivals
         && let Some(log) = &point.study.trace_summary
     {
-        check_default_workers(notes, point, log);
         check_stated_workers(notes, point, log);
         check_traffic(notes, point, trace, log);
     }
 }
 
-/// Warns if the forecast depends on workers that the user has not stated, and that the log does not show.
-fn check_default_workers(notes: &mut Notes, point: &Point, log: &Summary) {
-    let file = style::name(&log.file);
-    let (cause, workers) = match point.find_assumed_workers() {
-        Some(DefaultWorkers::Fewest(workers)) => (
-            text!(
-                "The log {file} does not show the limit of its servers, so the forecast for busier servers or a fault",
-                file
-            ),
-            workers,
-        ),
-        Some(workers) => (
-            text!(
-                "lbsim cannot take the workers from {file}, so the result",
-                file
-            ),
-            workers.count(),
-        ),
-        None => return,
-    };
-    let message = text!(
-        "{cause} assumes {workers} per server. State your workers with `--concurrency`.",
-        cause,
-        workers = pluralize(workers.into(), "worker")
-    );
-    notes.add(NoteKind::UnknownWorkers, message);
+/// Warns if the results depend on workers that the user has not stated, and that no log shows.
+fn check_default_workers(notes: &mut Notes, point: &Point) {
+    if let Some(workers) = point.find_assumed_workers() {
+        let message = text!(
+            "The results depend on the workers, and {workers} per server is only an assumption. How many requests can one \
+             server process at a time (its threads, or its database pool)? Add `--concurrency N`.",
+            workers = workers.count()
+        );
+        notes.add(NoteKind::UnknownWorkers, message);
+    }
 }
 
 /// Notes that a log without a pool does not show whether busier servers can use the workers that the user has stated.
@@ -91,6 +74,7 @@ fn check_traffic(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Su
 mod tests {
     use std::sync::Arc;
 
+    use lbsim_runner::study::DefaultWorkers;
     use lbsim_trace::LoggedFleet;
 
     use super::*;

@@ -90,7 +90,7 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
             "the log contradicts `workload.arrivals.trace.workers`. Raise or remove that key"
         }
         Distrust::AssumedWorkers(_) => {
-            "the trace does not show the workers of a server. State them with `--concurrency`"
+            "the workers of a server are assumed. State them with `--concurrency`"
         }
         Distrust::UnconfirmedWorkers => {
             "the scenario has more workers per server than the log shows. Correct its `concurrency`, or confirm it \

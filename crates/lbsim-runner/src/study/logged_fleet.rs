@@ -11,7 +11,7 @@ use sim_core::settings::{TomlNode, Value, join};
 use super::logged_speeds::restore_stated_groups;
 use super::{Assignment, Document, FAULTS, Study, assign};
 
-/// The workers per server for the groups that state no `concurrency`, in a scenario that replays a trace.
+/// The workers per server that the user has not stated, although the load depends on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DefaultWorkers {
     /// The log shows that each server is a pool of this many workers.
@@ -21,7 +21,7 @@ pub enum DefaultWorkers {
     /// The log shows no pool, and this is the lowest number that it supports. The real servers can have many
     /// more workers. They can also have fewer, because requests pile up during a pause.
     Fewest(u32),
-    /// The trace shows nothing about the workers, so this is the number of the built-in scenario.
+    /// Nothing shows the workers, so this is the number of the built-in scenario.
     Assumed(u32),
 }
 

@@ -48,6 +48,15 @@ pub fn remove_key(text: &str, key: &str) -> Option<String> {
     Some(toml.to_string())
 }
 
+/// Returns the scenario `text` with another `comment` behind the value of the dotted `key`. Returns `None` if the text lacks
+/// that key.
+pub fn set_comment(text: &str, key: &str, comment: &str) -> Option<String> {
+    let mut toml: DocumentMut = text.parse().ok()?;
+    let value = item_at(toml.as_item_mut(), &split_key(key)?)?.as_value_mut()?;
+    value.decor_mut().set_suffix(format!(" # {comment}"));
+    Some(toml.to_string())
+}
+
 /// Returns the scenario `text` without its `design`, if another key contradicts that design.
 pub fn remove_contradicted_design(text: String) -> String {
     if list_design_conflicts(&text).is_empty() {
