@@ -19,6 +19,9 @@ pub enum SloLimit {
     Errors {
         /// The requests that may fail, per billion.
         budget_ppb: u64,
+        /// The index of the request class, unless the limit is on all requests.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        class: Option<usize>,
     },
     /// A limit on a percentile of the latency.
     Percentile {
@@ -26,12 +29,18 @@ pub enum SloLimit {
         limit_ns: Nanos,
         /// The requests that may be slow, per billion.
         budget_ppb: u64,
+        /// The index of the request class, unless the limit is on all requests.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        class: Option<usize>,
     },
     /// A limit on the mean latency. No single request is bad for it, so it does not affect the
     /// downtime.
     MeanLatency {
         /// The highest mean.
         limit_ns: Nanos,
+        /// The index of the request class, unless the limit is on all requests.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        class: Option<usize>,
     },
 }
 
@@ -40,6 +49,7 @@ impl SloLimit {
     pub fn error_rate(max: f64) -> Self {
         Self::Errors {
             budget_ppb: (max * BILLION).round() as u64,
+            class: None,
         }
     }
 
@@ -48,10 +58,37 @@ impl SloLimit {
         Self::Percentile {
             limit_ns,
             budget_ppb: ((1.0 - quantile) * BILLION).round() as u64,
+            class: None,
         }
     }
 
-    /// Returns the limit on the p99 in nanoseconds, if this is one.
+    /// Creates a limit on the mean latency.
+    pub const fn mean_latency(limit_ns: Nanos) -> Self {
+        Self::MeanLatency {
+            limit_ns,
+            class: None,
+        }
+    }
+
+    /// Returns the same limit on the requests of the class at `index`, or on all requests.
+    #[must_use]
+    pub const fn for_class(mut self, index: Option<usize>) -> Self {
+        let (Self::Errors { class, .. }
+        | Self::Percentile { class, .. }
+        | Self::MeanLatency { class, .. }) = &mut self;
+        *class = index;
+        self
+    }
+
+    /// Returns the index of the limited request class, or `None` if the limit is on all requests.
+    pub const fn class(self) -> Option<usize> {
+        let (Self::Errors { class, .. }
+        | Self::Percentile { class, .. }
+        | Self::MeanLatency { class, .. }) = self;
+        class
+    }
+
+    /// Returns the limit on the p99 of all requests in nanoseconds, if this is one.
     pub fn p99_limit_ns(self) -> Option<Nanos> {
         match self {
             Self::Percentile { limit_ns, .. } if self == Self::percentile(0.99, limit_ns) => {
@@ -64,7 +101,7 @@ impl SloLimit {
     /// Returns the fraction of the requests that may be bad, or `None` if none can be.
     pub fn budget(self) -> Option<f64> {
         match self {
-            Self::Errors { budget_ppb } | Self::Percentile { budget_ppb, .. } => {
+            Self::Errors { budget_ppb, .. } | Self::Percentile { budget_ppb, .. } => {
                 Some(budget_ppb as f64 / BILLION)
             }
             Self::MeanLatency { .. } => None,

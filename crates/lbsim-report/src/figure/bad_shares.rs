@@ -66,7 +66,7 @@ impl BadShare {
 /// its timeline before the incident, and wherever the run has stored no steps.
 pub(super) fn list_error_shares(run: &IncidentResult, scenario: &Scenario) -> Vec<BadShare> {
     let mut counts = list_intervals(&run.timeline);
-    let is_on_errors = |limit: &SloLimit| matches!(limit, SloLimit::Errors { .. });
+    let is_on_errors = |limit: &SloLimit| matches!(limit, SloLimit::Errors { class: None, .. });
     if let Some(limit) = run.limits.iter().position(is_on_errors)
         && let Some(steps) = run.list_steps(scenario, limit)
     {

@@ -32,9 +32,11 @@ const MAX_VALUES: f64 = 20.0;
 #[derive(Clone, Copy, PartialEq)]
 enum BadRequests {
     Failed,
-    /// The requests that exceed the limit on the percentile which allows this fraction of slow requests.
+    /// The requests that exceed the limit on the percentile which allows this fraction of slow requests. `class` is
+    /// the index of their class, if the limit has one.
     Slow {
         budget: f64,
+        class: Option<usize>,
     },
 }
 
@@ -43,8 +45,10 @@ impl BadRequests {
     fn find_latency_limit(self, series: Series<'_>) -> Option<(usize, Nanos)> {
         let mut limits = Vec::new();
         for (index, limit) in series.median_run().limits.iter().enumerate() {
-            if let SloLimit::Percentile { limit_ns, .. } = *limit
-                && limit.budget().map(|budget| Self::Slow { budget }) == Some(self)
+            if let SloLimit::Percentile {
+                limit_ns, class, ..
+            } = *limit
+                && limit.budget().map(|budget| Self::Slow { budget, class }) == Some(self)
             {
                 limits.push((index, limit_ns));
             }
@@ -65,7 +69,7 @@ impl BadRequests {
     fn measure_downtime_ns(self, series: Series<'_>) -> Nanos {
         let limit_percent = match self {
             Self::Failed => series.downtime_limit(Quantity::ErrorPercent),
-            Self::Slow { budget } => Some(100.0 * budget),
+            Self::Slow { budget, .. } => Some(100.0 * budget),
         };
         let mut shares = coarsen(&self.list_shares(series), 0);
         shares.retain(|share| {
@@ -105,8 +109,12 @@ pub(super) fn chart_close_ups(timelines: &Timelines<'_>) -> Vec<Figure> {
         outages_ns.extend(run.outages_ns.iter().filter(|it| !it.is_empty()).cloned());
         errors.extend(BadRequests::Failed.list_shares(series));
         for limit in &run.limits {
-            if let SloLimit::Percentile { .. } = limit {
-                kinds.extend(limit.budget().map(|budget| BadRequests::Slow { budget }));
+            if let SloLimit::Percentile { class, .. } = *limit {
+                kinds.extend(
+                    limit
+                        .budget()
+                        .map(|budget| BadRequests::Slow { budget, class }),
+                );
             }
         }
     }
@@ -259,7 +267,7 @@ impl CloseUp<'_> {
                 let quantity = Quantity::ErrorPercent;
                 self.timelines.limit_lines(points, quantity, ends_x)
             }
-            BadRequests::Slow { budget } => {
+            BadRequests::Slow { budget, .. } => {
                 vec![Line::level("limit", Stroke::LIMIT, ends_x, 100.0 * budget)]
             }
         }
@@ -269,13 +277,15 @@ impl CloseUp<'_> {
         let all = || self.timelines.series();
         let mut notes = Vec::from_iter(self.timelines.describe_selection());
 
-        if let BadRequests::Slow { budget } = kind {
+        if let BadRequests::Slow { budget, class } = kind {
             let limits = all().filter_map(|series| kind.find_latency_limit(series));
             let limits = limits.map(|(_, ns)| number::millis(ns as f64 / MILLISECOND as f64));
             let value = common(limits).map_or_default(|limit| format!(", {limit}"));
             let percentile = number::exact(100.0 * (1.0 - budget));
+            let name = all().find_map(|series| series.0.scenario.kind_names().nth(class?));
+            let of_class = name.map_or_default(|name| format!(" of the class {name}"));
             notes.push(format!(
-                "A request is slow if it exceeds the limit on the p{percentile}{value}."
+                "A request{of_class} is slow if it exceeds the limit on the p{percentile}{value}."
             ));
         }
 

@@ -196,11 +196,25 @@ fn the_steady_traffic_beyond_the_cores_counts_as_errors() {
     for (arrivals, expected) in [
         ("poisson.rate = '200/s'", [0.75, 0.25, 750.0]),
         ("poisson.rate = '50/s'", [0.0, 1.0, 0.0]),
-        ("ramp = { from = '1/s', to = '200/s', over = '9s' }", [0.0, 1.0, 0.0]),
+        (
+            "ramp = { from = '1/s', to = '200/s', over = '9s' }",
+            [0.0, 1.0, 0.0],
+        ),
     ] {
-        let keys = format!("balancers.cpu = {{ cores = 0.5, per_request = '20ms' }}\nworkload.arrivals.{arrivals}");
-        let point = point(&keys, &[(PeakNodeCores, 2.0), (ErrorRate, 0.0), (SuccessRate, 1.0), (Errors, 0.0)]);
-        let values = [ErrorRate, SuccessRate, Errors].map(|id| point.read(id).expect("a value").estimate.mean);
+        let keys = format!(
+            "balancers.cpu = {{ cores = 0.5, per_request = '20ms' }}\nworkload.arrivals.{arrivals}"
+        );
+        let point = point(
+            &keys,
+            &[
+                (PeakNodeCores, 2.0),
+                (ErrorRate, 0.0),
+                (SuccessRate, 1.0),
+                (Errors, 0.0),
+            ],
+        );
+        let values = [ErrorRate, SuccessRate, Errors]
+            .map(|id| point.read(id).expect("a value").estimate.mean);
         assert_eq!(values, expected, "{arrivals}");
     }
 }

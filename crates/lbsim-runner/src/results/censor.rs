@@ -249,11 +249,14 @@ impl<'p> Censor<'p> {
         let Some(cores) = scenario.nodes.cpu.cores else {
             return value;
         };
-        let max_per_s = cores * f64::from(scenario.nodes.count) / seconds(scenario.nodes.cpu.per_request_ns);
+        let max_per_s =
+            cores * f64::from(scenario.nodes.count) / seconds(scenario.nodes.cpu.per_request_ns);
 
         let is_open_loop = scenario.closed_loops().all(|clients| clients.is_none());
         let min_error_rate = match scenario.workload.arrivals {
-            Arrivals::Poisson { rate } | Arrivals::Constant { rate } if is_open_loop => 1.0 - max_per_s / rate,
+            Arrivals::Poisson { rate } | Arrivals::Constant { rate } if is_open_loop => {
+                1.0 - max_per_s / rate
+            }
             _ => 0.0,
         };
         match cutoff {

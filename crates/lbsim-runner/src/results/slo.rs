@@ -92,10 +92,18 @@ impl Limit {
     }
 
     /// Converts this limit to an `SloLimit`, which the engine can check during a run with faults.
-    /// Returns `None` unless the limit is on the error rate, the success rate or the latency.
+    /// Returns `None` unless the limit is on the error rate, the success rate or the latency of all requests.
     pub fn measured(&self) -> Option<SloLimit> {
         match self {
             Self::Bound(bound) => bound.limit(),
+            Self::SteadyQueues => None,
+        }
+    }
+
+    /// Like [`Self::measured`], but also converts a limit on a request class of `scenario`.
+    pub fn measured_in(&self, scenario: &Scenario) -> Option<SloLimit> {
+        match self {
+            Self::Bound(bound) => bound.limit_in(scenario),
             Self::SteadyQueues => None,
         }
     }
@@ -229,9 +237,12 @@ impl Study {
             return Scenario::default().measured_limits;
         }
         let limits = self.slo_limits();
-        let mut measured: Vec<SloLimit> = limits.iter().filter_map(Limit::measured).collect();
+        let mut measured: Vec<SloLimit> = limits
+            .iter()
+            .filter_map(|it| it.measured_in(scenario))
+            .collect();
         let limits_errors = |limit: &SloLimit| {
-            matches!(limit, SloLimit::Errors { .. }) && limit.budget() < Some(1.0)
+            matches!(limit, SloLimit::Errors { class: None, .. }) && limit.budget() < Some(1.0)
         };
         if !measured.iter().any(limits_errors) {
             measured.push(majority_limit());

@@ -166,7 +166,12 @@ impl<E> Stages<'_, E> {
     /// baselines without errors and slow intervals.
     fn find_reference(&self, stage: Stage) -> Option<Reference> {
         let scenario = &self.plan.numbered_spec(stage.spec).scenario;
-        if !scenario.has_default_p99_limit {
+        // A baseline also excuses the usual slow requests of a class.
+        let limits_class = scenario
+            .measured_limits
+            .iter()
+            .any(|it| it.class().is_some());
+        if !scenario.has_default_p99_limit || limits_class {
             return None;
         }
 

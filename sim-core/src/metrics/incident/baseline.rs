@@ -148,6 +148,9 @@ fn split_result(scenario: &Scenario, mut result: RunResult) -> (Baseline, RunRes
         .take()
         .expect("the run has measured a baseline");
     baseline.totals.has_growing_queues = has_growing_queues;
+    for kind in &mut result.kinds {
+        kind.afterward_latency = None;
+    }
 
     let result = RunResult {
         periods: Vec::new(),

@@ -14,6 +14,7 @@ use crate::metrics::events::PeriodResult;
 use crate::metrics::run_result::RunResult;
 use crate::model::failure::RequestOutcome;
 use crate::model::slo_limit::SloLimit;
+use crate::util::format::unique;
 use crate::util::histogram::{CoarseHistogram, LatencyHistogram};
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
@@ -70,6 +71,10 @@ struct Responses {
 /// The requests of one task, or of all. It is empty in a run without faults.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ByArrival {
+    /// The index of the request class, unless these are all requests.
+    class: Option<usize>,
+    /// The same counts for each request class that has a limit and any requests.
+    classes: BTreeMap<usize, Self>,
     /// The bin of the last request, which is most often that of the next.
     last_bin: usize,
     responses: Vec<Responses>,
@@ -131,11 +136,42 @@ impl ByArrival {
         // A request that timed out got no response, so it misses a limit above the timeout too.
         let is_timed_out = outcome == RequestOutcome::TimedOut;
         for (limit, slow_requests) in &mut self.limits {
-            if let SloLimit::Percentile { limit_ns, .. } = *limit
-                && (latency_ns > limit_ns.max(bin.min_limit_ns) || is_timed_out)
+            if let SloLimit::Percentile {
+                limit_ns, class, ..
+            } = *limit
+                && (latency_ns > limit_ns || is_timed_out)
+                && class == self.class
+                && (latency_ns > bin.min_limit_ns || is_timed_out || class.is_some())
             {
                 slow_requests.record(bins, at_ns, time_ns.end);
             }
+        }
+    }
+
+    /// Records a request of `class` with any `outcome` in the counts of that class, if it has a limit.
+    pub(crate) fn record_in_class(
+        &mut self,
+        bins: &ArrivalBins,
+        class: usize,
+        time_ns: Range<Nanos>,
+        outcome: RequestOutcome,
+        server: Option<ServerId>,
+    ) {
+        if !bins.limits.iter().any(|limit| limit.class() == Some(class)) {
+            return;
+        }
+        let counts = self.classes.entry(class).or_insert_with(|| Self {
+            class: Some(class),
+            ..Self::new(Some(bins))
+        });
+
+        if outcome != RequestOutcome::Ok
+            && let Some(at_ns) = bins.counted_ns(&time_ns, outcome, server)
+        {
+            counts.failures.record(bins, at_ns, time_ns.end);
+        }
+        if outcome.has_latency() {
+            counts.record(bins, time_ns, outcome, server);
         }
     }
 
@@ -154,6 +190,13 @@ impl ByArrival {
 
     /// Adds the counts of another task to these.
     pub(crate) fn absorb(&mut self, mut other: Self) {
+        self.failures.merge(&other.failures);
+        for (class, added) in other.classes {
+            match self.classes.get_mut(&class) {
+                Some(sum) => sum.absorb(added),
+                None => drop(self.classes.insert(class, added)),
+            }
+        }
         for (sum, added) in self.responses.iter_mut().zip(other.responses) {
             sum.count += added.count;
             sum.succeeded += added.succeeded;
@@ -239,10 +282,22 @@ impl Counts<'_> {
         self.bins.index_of(time_ns.start)..self.bins.index_of(time_ns.end)
     }
 
+    /// Returns the counts of the request `class`, or those of all requests. Returns `None` if the class has had no request.
+    fn select(&self, class: Option<usize>) -> Option<Self> {
+        let counts = match class {
+            Some(class) => self.counts.classes.get(&class)?,
+            None => self.counts,
+        };
+        Some(Self { counts, ..*self })
+    }
+
     /// Returns the requests that are bad for the limit at the index `limit`.
     fn bad(&self, limit: usize, time_ns: &Range<Nanos>) -> SloViolations {
-        match &self.counts.limits[limit] {
-            (SloLimit::Errors { .. }, _) => self.counts.failures.sum(self.indices(time_ns)),
+        let Some(Self { counts, .. }) = self.select(self.bins.limits[limit].class()) else {
+            return SloViolations::default();
+        };
+        match &counts.limits[limit] {
+            (SloLimit::Errors { .. }, _) => counts.failures.sum(self.indices(time_ns)),
             (_, slow) => slow.sum(self.indices(time_ns)),
         }
     }
@@ -318,21 +373,36 @@ impl Counts<'_> {
         baseline
     }
 
-    fn requests(&self, spans_ns: &[Range<Nanos>]) -> Requests {
+    /// Returns the totals of the requests of `class`, or of all requests, without their bad requests.
+    fn totals(&self, class: Option<usize>, spans_ns: &[Range<Nanos>]) -> Requests {
         let mut sum = Requests::default();
+        let Some(Self { counts, .. }) = self.select(class) else {
+            return sum;
+        };
         for time_ns in spans_ns {
-            sum.failed += self.counts.failures.sum(self.indices(time_ns)).count;
-            for responses in &self.counts.responses[self.indices(time_ns)] {
+            sum.failed += counts.failures.sum(self.indices(time_ns)).count;
+            for responses in &counts.responses[self.indices(time_ns)] {
                 sum.count += responses.succeeded;
                 sum.with_latency += responses.count;
                 sum.latency_sum_ns += responses.latency_sum_ns;
             }
         }
         sum.count += sum.failed;
-        sum.bad = (0..self.counts.limits.len())
-            .map(|limit| self.count_bad(limit, spans_ns))
-            .collect();
         sum
+    }
+
+    fn requests(&self, spans_ns: &[Range<Nanos>]) -> Requests {
+        let limits = &self.bins.limits;
+        let classes = unique(limits.iter().filter_map(|limit| limit.class())).into_iter();
+        Requests {
+            bad: (0..limits.len())
+                .map(|limit| self.count_bad(limit, spans_ns))
+                .collect(),
+            classes: classes
+                .map(|class| (class, self.totals(Some(class), spans_ns)))
+                .collect(),
+            ..self.totals(None, spans_ns)
+        }
     }
 
     /// Returns the entry of [`Requests::bad`] for the limit at the index `limit`.
@@ -362,8 +432,9 @@ impl Counts<'_> {
 
     /// Returns the steps of `incident`, with the requests that are bad for one limit.
     fn steps(&self, incident: &Incident, limit: usize) -> Vec<Step> {
+        let class = self.bins.limits[limit].class();
         let step = |step_ns: &Range<Nanos>| Step {
-            requests: self.requests_in(step_ns).count,
+            requests: self.totals(class, std::slice::from_ref(step_ns)).count,
             bad: self.bad(limit, step_ns),
             baseline_bad: self.excused_bad(limit, step_ns, Purpose::Outages),
             ..Step::empty(incident, step_ns)
@@ -412,6 +483,10 @@ impl Counts<'_> {
 
         result.during_latency = (&self.latencies(during_ns)).into();
         result.afterward_latency = (&self.latencies(&afterward_ns)).into();
+        for (class, kind) in result.kinds.iter_mut().enumerate() {
+            let counts = self.select(Some(class));
+            kind.afterward_latency = counts.map(|counts| (&counts.latencies(&afterward_ns)).into());
+        }
         result.incident = Some(IncidentResult {
             start_ns: incident.start_ns,
             last_change_ns: incident.last_change_ns(),

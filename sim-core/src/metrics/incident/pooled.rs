@@ -17,8 +17,11 @@ use crate::util::time::Nanos;
 /// The requests of one run in each step of its incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepCounts {
-    /// The requests of each step.
+    /// The requests of each step that the first limit counts.
     requests: Vec<u32>,
+    /// The same by the index of each limit that counts other requests than the first limit, as that of a class does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    other_requests: Vec<(usize, Vec<u32>)>,
     /// For each limit, the steps that have bad requests: the index of the step, its bad requests, and those of the baseline.
     bad: Vec<Vec<[u32; 3]>>,
     /// The outages that the run has found alone. `None` if an earlier release has stored their steps as empty.
@@ -46,15 +49,21 @@ impl StepCounts {
             own_outages_ns: Some(outages_ns.to_vec()),
             ..Self::default()
         };
-        for steps in steps_by_limit {
+        for (limit, steps) in steps_by_limit.iter().enumerate() {
             let mut bad = Vec::new();
             for (index, step) in steps.iter().enumerate() {
                 if step.bad.count + step.baseline_bad > 0 {
                     bad.push([index as u64, step.bad.count, step.baseline_bad].map(|n| n as u32));
                 }
             }
-            counts.requests = steps.iter().map(|step| step.requests as u32).collect();
             counts.bad.push(bad);
+
+            let requests: Vec<u32> = steps.iter().map(|step| step.requests as u32).collect();
+            if limit == 0 {
+                counts.requests = requests;
+            } else if requests != counts.requests {
+                counts.other_requests.push((limit, requests));
+            }
         }
         counts
     }
@@ -67,9 +76,15 @@ impl StepCounts {
         };
 
         let mut counts = self.clone();
-        for (requests, step) in counts.requests.iter_mut().zip(steps) {
-            if !is_kept(step) {
-                *requests = 0;
+        let others = counts
+            .other_requests
+            .iter_mut()
+            .map(|(_, requests)| requests);
+        for by_step in others.chain([&mut counts.requests]) {
+            for (requests, step) in by_step.iter_mut().zip(steps) {
+                if !is_kept(step) {
+                    *requests = 0;
+                }
             }
         }
         for bad in &mut counts.bad {
@@ -80,7 +95,7 @@ impl StepCounts {
 
     /// Adds the requests, and those that are bad for `limit`, to the `steps` of the incident.
     fn add_to(&self, steps: &mut [Step], limit: usize) {
-        for (step, &requests) in steps.iter_mut().zip(&self.requests) {
+        for (step, &requests) in steps.iter_mut().zip(self.list_requests(limit)) {
             step.requests += u64::from(requests);
         }
         for &[index, bad, baseline_bad] in self.list_bad(limit) {
@@ -93,13 +108,21 @@ impl StepCounts {
         }
     }
 
+    fn list_requests(&self, limit: usize) -> &[u32] {
+        let other = self
+            .other_requests
+            .iter()
+            .find(|(index, _)| *index == limit);
+        other.map_or(&self.requests, |(_, requests)| requests)
+    }
+
     fn list_bad(&self, limit: usize) -> &[[u32; 3]] {
         self.bad.get(limit).map_or(&[], Vec::as_slice)
     }
 
     /// Returns whether the bad requests of `steps` exceed the `budget` of `limit`, or `None` if they have no requests.
     fn exceed(&self, limit: usize, budget: f64, steps: &Range<usize>) -> Option<bool> {
-        let requests = self.requests[steps.clone()].iter();
+        let requests = self.list_requests(limit).get(steps.clone())?.iter();
         let requests: f64 = requests.copied().map(f64::from).sum();
 
         let mut added_bad = 0.0;
@@ -241,7 +264,7 @@ impl IncidentResult {
         }
 
         let mut steps = Vec::new();
-        for (step, &requests) in empty_steps.iter().zip(&counts.requests) {
+        for (step, &requests) in empty_steps.iter().zip(counts.list_requests(limit)) {
             steps.push(StepRequests {
                 time_ns: step.start_ns..step.end_ns,
                 follows_change: step.follows_change,

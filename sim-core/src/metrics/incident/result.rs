@@ -88,9 +88,21 @@ pub struct Requests {
     /// Those that are bad for each limit of the run, less those of its baseline. In steady traffic, only the
     /// default limit on the p99 subtracts them.
     pub bad: Vec<u64>,
+    /// The index of each request class that has a limit, with its totals. Their bad requests are in [`Self::bad`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub classes: Vec<(usize, Self)>,
 }
 
 impl Requests {
+    /// Returns the totals of the request `class`, or those of all requests. Returns `None` if the class has no limit.
+    pub fn select(&self, class: Option<usize>) -> Option<&Self> {
+        let Some(class) = class else {
+            return Some(self);
+        };
+        let found = self.classes.iter().find(|(index, _)| *index == class);
+        found.map(|(_, totals)| totals)
+    }
+
     /// Returns the fraction that failed, or `None` if there are no requests.
     pub fn error_rate(&self) -> Option<f64> {
         (self.count > 0).then(|| self.failed as f64 / self.count as f64)
@@ -106,13 +118,16 @@ impl Requests {
     /// if they meet it, and can be summed over runs.
     pub(crate) fn excess(&self, index: usize, limit: SloLimit) -> f64 {
         let bad_ppb = self.bad[index] as f64 * BILLION;
+        let totals = self.select(limit.class()).unwrap_or(self);
         match limit {
-            SloLimit::Errors { budget_ppb } => bad_ppb - budget_ppb as f64 * self.count as f64,
-            SloLimit::Percentile { budget_ppb, .. } => {
-                bad_ppb - budget_ppb as f64 * self.with_latency as f64
+            SloLimit::Errors { budget_ppb, .. } => {
+                bad_ppb - budget_ppb as f64 * totals.count as f64
             }
-            SloLimit::MeanLatency { limit_ns } => {
-                self.latency_sum_ns as f64 - limit_ns as f64 * self.with_latency as f64
+            SloLimit::Percentile { budget_ppb, .. } => {
+                bad_ppb - budget_ppb as f64 * totals.with_latency as f64
+            }
+            SloLimit::MeanLatency { limit_ns, .. } => {
+                totals.latency_sum_ns as f64 - limit_ns as f64 * totals.with_latency as f64
             }
         }
     }

@@ -4,8 +4,9 @@ use lbsim_trace::{ContendedRoute, Summary};
 use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
 use sim_core::model::failure::RequestOutcome;
+use sim_core::model::slo_limit::SloLimit;
 
-use super::Check;
+use super::{Check, Span};
 use crate::results::Point;
 use crate::results::log_check::Comparison;
 use crate::study::{DefaultWorkers, Expectation};
@@ -200,7 +201,12 @@ impl Point {
 
     /// Returns the overload that the results omit, if there is one.
     pub fn find_omitted_overload(&self) -> Option<Overload> {
-        let busy_cores = self.scenario.nodes.cpu.cores.map(|cores| MIN_BUSY_CORE_SHARE * cores);
+        let busy_cores = self
+            .scenario
+            .nodes
+            .cpu
+            .cores
+            .map(|cores| MIN_BUSY_CORE_SHARE * cores);
         if busy_cores.is_some_and(|cores| self.observed(MetricId::PeakNodeCores) >= cores) {
             Some(Overload::Cores)
         } else if self.run_metrics().any(|run| run.overflows_listen_queue) {
@@ -262,8 +268,19 @@ impl Point {
     /// Returns [`Distrust::FewRequests`] if `check` is on a percentile of too few requests to meet any limit.
     pub(super) fn find_too_few_requests(&self, check: &Check) -> Option<Distrust> {
         let metric = check.judged_metric().or_else(|| check.limit.metric())?;
+        let class = check
+            .limit
+            .measured_in(&self.scenario)
+            .and_then(SloLimit::class);
+        let are_too_few = if check.span == Span::Afterward && class.is_some() {
+            let incidents = self.run_metrics().filter_map(|run| run.incident.as_ref());
+            let totals = incidents.filter_map(|incident| incident.afterward.select(class));
+            let requests = totals.map(|totals| totals.with_latency).sum();
+            self.leave_fewer_beyond(requests, metric.id.quantile()?, MIN_REQUESTS_BEYOND_LIMIT)
+        } else {
+            self.has_fewer_beyond(metric.into(), MIN_REQUESTS_BEYOND_LIMIT)
+        };
         let is_log = self.scenario.workload.has_traced_service_times();
-        self.has_fewer_beyond(metric.into(), MIN_REQUESTS_BEYOND_LIMIT)
-            .then_some(Distrust::FewRequests { is_log })
+        are_too_few.then_some(Distrust::FewRequests { is_log })
     }
 }

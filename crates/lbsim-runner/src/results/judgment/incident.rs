@@ -1,17 +1,17 @@
 //! Checks a limit on the errors or on the latency of runs with an incident. The incident may exceed such a limit for as
 //! long as the limit on the downtime allows, so the requests afterward decide.
 
-use sim_core::metrics::MetricId;
 use sim_core::metrics::incident::downtime::{
     excess_afterward, is_missed_before_incident, is_missed_without_incident,
     may_be_missed_without_incident,
 };
 use sim_core::metrics::run_metrics::{RunMetrics, estimate_afterward};
+use sim_core::metrics::{Metric, MetricId};
 use sim_core::model::slo_limit::SloLimit;
 
 use super::bounds::{MAX_UNCLEAR_ERROR_FACTOR, ends};
 use super::{Check, Evidence, Finding, Miss, Span};
-use crate::results::censor::{Censor, Reading};
+use crate::results::censor::{Censor, NoResponse, Reading};
 use crate::results::slo::{Limit, SloVerdict, majority_limit};
 use crate::results::{Cell, Point};
 use crate::study::Expectation;
@@ -46,16 +46,23 @@ impl Point {
         };
         let value = match check.judged_metric() {
             Some(metric) => Cell::new(self, metric),
-            None => self.read_afterward(bound.metric.id).map(Cell::from),
+            None => self
+                .read_afterward(bound.metric, measured.class())
+                .map(Cell::from),
         };
         let explain = || self.explain_outages(bound.metric, value);
         check.value = value;
         check.finding = Finding::from_ends(self.compare_afterward(measured, runs)?, explain);
 
         if matches!(measured, SloLimit::Errors { .. }) {
-            let error_rate = self.observed(MetricId::AfterwardErrorRate);
+            let error_rate = estimate_afterward(runs, MetricId::ErrorRate, measured.class())
+                .map_or(0.0, |it| it.mean);
             if error_rate > MAX_UNCLEAR_ERROR_FACTOR * measured.budget()? {
                 check.finding = Finding::Missed(Miss::Value);
+            }
+        } else if measured.class().is_some() {
+            if value.is_some_and(|it| it.no_response == Some(NoResponse::MostFailed)) {
+                check.finding = Finding::Missed(Miss::MostFailed);
             }
         } else {
             match self.compare_afterward(majority_limit(), runs) {
@@ -126,7 +133,9 @@ impl Point {
     pub fn misses_slo_without_incident(&self) -> bool {
         let runs: Vec<&RunMetrics> = self.run_metrics().collect();
         let limits = self.study.slo_limits();
-        let measured = limits.iter().filter_map(Limit::measured);
+        let measured = limits
+            .iter()
+            .filter_map(|limit| limit.measured_in(&self.scenario));
         let mut indices = measured.filter_map(|limit| self.find_measured(limit));
         !self.scenario.equals_baseline()
             && indices.any(|index| is_missed_without_incident(&runs, index))
@@ -138,14 +147,13 @@ impl Point {
         measured.iter().position(|other| *other == limit)
     }
 
-    /// Estimates the metric `id` for the time after the incident, which is when the SLO limits on
-    /// errors and latency apply.
+    /// Estimates `metric`, which describes all requests or the `class` at this index, for the time after the incident.
     ///
-    /// Returns `None` if `id` is neither the success rate nor a latency, or if no run has a value.
-    pub(super) fn read_afterward(&self, id: MetricId) -> Option<Reading> {
-        let error_rate = self.read(MetricId::AfterwardErrorRate)?;
-        let estimate = estimate_afterward(&self.run_metrics().collect::<Vec<_>>(), id)?;
-        let censor = Censor::new(self).with_error_rate(error_rate.estimate.mean);
-        Some(censor.read(id, estimate))
+    /// Returns `None` if it is neither a rate of errors or successes nor a latency, or if no run has a value.
+    pub(super) fn read_afterward(&self, metric: &Metric, class: Option<usize>) -> Option<Reading> {
+        let runs: Vec<&RunMetrics> = self.run_metrics().collect();
+        let error_rate = estimate_afterward(&runs, MetricId::ErrorRate, class)?;
+        let censor = Censor::new(self).with_error_rate(error_rate.mean);
+        Some(censor.read(metric, estimate_afterward(&runs, metric.id, class)?))
     }
 }

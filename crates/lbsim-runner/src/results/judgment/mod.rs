@@ -190,7 +190,9 @@ impl Point {
             return Some(self.check_queues());
         };
         if self.incident_rule() == Some(IncidentRule::Afterward)
-            && let Some(measured) = bound.limit()
+            && let Some(measured) = bound.limit_in(&self.scenario)
+// An earlier release has not measured the limit of a class, which then covers the whole run.
+&& (measured.class().is_none() || self.scenario.measured_limits.contains(&measured))
         {
             return self.check_around_incident(bound, measured);
         }

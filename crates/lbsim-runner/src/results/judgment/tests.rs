@@ -148,6 +148,7 @@ fn run(study: &Study, words: &str) -> RunMetrics {
             with_latency: 1_000,
             latency_sum_ns: u128::from(1_000 * MILLISECOND * number("mean=").unwrap_or(0)),
             bad: limits.iter().map(bad).collect(),
+            classes: Vec::new(),
         }
     };
 
@@ -405,7 +406,7 @@ fn the_values_afterward_leave_out_the_incident() {
         (MetricId::LatencyMsMean, Some(6.0)),
         (MetricId::Errors, None),
     ] {
-        let reading = point.read_afterward(id);
+        let reading = point.read_afterward(id.metric(), None);
         assert_eq!(reading.map(|it| it.estimate.mean), expected, "{id:?}");
     }
 }

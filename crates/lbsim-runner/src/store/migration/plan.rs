@@ -107,6 +107,7 @@ pub(super) fn reconstruct(
                 scenario = defaults::restore_first_build(&sweep, point, scenario, custom);
             }
             scenario.aim_by_id();
+            scenario.measured_limits.retain(|it| it.class().is_none());
             scenario
         };
         let planned = point.clone();
