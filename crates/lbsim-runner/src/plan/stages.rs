@@ -131,6 +131,8 @@ pub struct StageSettings {
     pub size: StageSize,
     /// See [`Scenario::first_fault_ns`].
     pub first_fault_ns: Nanos,
+    /// See [`Scenario::find_slowdown_of_smallest`].
+    pub slowdown_of_smallest: Option<usize>,
     /// The policy, if it is a common one. `None` keeps the policy of the first stage.
     pub policy: Option<CommonPolicy>,
     /// The workers of every server, if all have the same. `None` keeps those of the first stage.
@@ -149,6 +151,7 @@ impl StageSettings {
         Self {
             size: StageSize::new(scenario, replications),
             first_fault_ns: scenario.first_fault_ns(),
+            slowdown_of_smallest: scenario.find_slowdown_of_smallest(),
             policy: policies.find(|policy| policy.config() == scenario.policy),
             workers: (workers.len() == 1).then(|| workers[0]),
             always_has_baseline: scenario.always_has_baseline,
@@ -201,6 +204,9 @@ impl PlannedPoint {
             scenario.measured_limits.push(limit);
         }
         scenario.move_faults_to(settings.first_fault_ns);
+        if let Some(fault) = settings.slowdown_of_smallest {
+            scenario.slow_down_smallest(fault);
+        }
         if let Some(policy) = settings.policy {
             scenario.policy = policy.config();
         }

@@ -7,6 +7,7 @@ use sim_core::util::time::{MICROSECOND, SECOND};
 
 use super::Stages;
 use super::logs::MAX_STAGES;
+use super::worst_case::find_movable_slowdown;
 use crate::plan::{Job, Plan, PlannedPoint, StageSettings};
 use crate::results::Point;
 
@@ -58,6 +59,8 @@ fn estimate_max_ns(plan: &Plan, point: &PlannedPoint, first_ns: u64) -> u64 {
         later_ns = find_budget_ns(first_ns);
     } else if matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
         later_ns = first_ns.saturating_mul(MAX_STAGES);
+    } else if find_movable_slowdown(point).is_some() {
+        later_ns = first_ns;
     }
     let total_ns = first_ns.saturating_add(later_ns);
 

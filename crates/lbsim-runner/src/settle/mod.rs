@@ -4,7 +4,8 @@
 //!
 //! | File | Step |
 //! |---|---|
-//! | `logs.rs` | Tries the logged workers and common policies on a log that its checks do not reproduce, and tries a fault at the peak of a log. |
+//! | `logs.rs` | Tries the logged workers and common policies on a log that its checks do not reproduce. |
+//! | `worst_case.rs` | Tries a fault on the smallest server, and at the peak of a log. |
 //! | `precision.rs` | Adds longer runs or more runs until each result has settled. |
 //! | `confirmation.rs` | Tests a verdict with still longer or more runs, unless the SLO is missed already. |
 //!
@@ -23,6 +24,7 @@ mod logs;
 mod precision;
 #[cfg(test)]
 mod tests;
+mod worst_case;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -66,6 +68,7 @@ pub fn run_stages<E>(
 
     if stages.plan.needs.settles {
         stages.try_logged_settings()?;
+        stages.try_smallest_servers()?;
         stages.try_peaks()?;
         stages.settle_all()?;
         stages.confirm_verdicts()?;
@@ -117,6 +120,25 @@ impl<E> Stages<'_, E> {
         let repeated: Vec<usize> = wanted.iter().map(|(index, _)| *index).collect();
         self.execute_last_stages(&repeated)?;
         Ok(indices)
+    }
+
+    /// Runs the `wanted` stages, but returns to a point's previous stage unless the new one has a higher `rank`.
+    fn keep_highest<T: PartialOrd>(
+        &mut self,
+        wanted: Vec<(usize, StageSettings)>,
+        rank: impl Fn(&Point) -> T,
+    ) -> Result<(), E> {
+        for index in self.run(wanted)? {
+            let stages = self.list(index);
+            let earlier = &stages[..stages.len() - 1];
+            if let Some(before) = self.collect_after(index, earlier)
+                && let Some(after) = self.collect(index)
+                && rank(&after) <= rank(&before)
+            {
+                self.return_to(index, earlier[earlier.len() - 1]);
+            }
+        }
+        Ok(())
     }
 
     /// Executes the runs that the last stages of these points still lack.

@@ -21,6 +21,9 @@ use crate::util::time::Nanos;
 pub struct ServerOrder {
     #[serde(skip)]
     pub(super) ids: Vec<u32>,
+    /// The requests of each server in the pilot, by its ID.
+    #[serde(skip)]
+    pub(super) requests: Vec<u64>,
 }
 
 impl Scenario {
@@ -88,7 +91,10 @@ impl Scenario {
         }
 
         Self {
-            server_order: ServerOrder { ids: server_order },
+            server_order: ServerOrder {
+                ids: server_order,
+                requests: requests.to_vec(),
+            },
             ..self.clone()
         }
     }

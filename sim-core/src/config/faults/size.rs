@@ -140,6 +140,7 @@ impl Targets {
     fn count_selected(&self, scenario: &Scenario, total: f64) -> f64 {
         match self {
             Self::Count(count) => f64::from(*count).min(total),
+            Self::Smallest => total.min(1.0),
             Self::Ids(ids) => (ids.len() as f64).min(total),
             Self::Percent(percent) => total * percent.min(100.0) / 100.0,
             Self::Group(name) => {
@@ -158,7 +159,7 @@ impl Targets {
     /// Returns how many of `total` machines must be listed to find the selected ones. A range of IDs needs no list.
     fn count_listed(&self, scenario: &Scenario, total: f64) -> f64 {
         let is_range = match self {
-            Self::Count(_) | Self::Ids(_) => true,
+            Self::Count(_) | Self::Smallest | Self::Ids(_) => true,
             Self::Percent(percent) => *percent >= 100.0,
             Self::Group(name) => !scenario.zone_names().contains(&name.as_str()),
             Self::NodesIn(_) => false,

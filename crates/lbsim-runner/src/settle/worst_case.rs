@@ -1,0 +1,97 @@
+//! Tries the faults of a point with an SLO where they may be worse than by default, and keeps the worst stage.
+
+use sim_core::config::Arrivals;
+use sim_core::metrics::MetricId;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
+
+use super::Stages;
+use crate::plan::{PlannedPoint, StageSettings};
+use crate::results::Point;
+use crate::results::slo::SloVerdict;
+
+impl<E> Stages<'_, E> {
+    /// Tries a `slow` fault on the smallest server too, unless the user has chosen its target.
+    pub(super) fn try_smallest_servers(&mut self) -> Result<(), E> {
+        let mut wanted = Vec::new();
+        for (index, planned) in self.plan.shown_points().iter().enumerate() {
+            if let Some(fault) = find_movable_slowdown(planned)
+                && let Some(point) = self.collect(index)
+            {
+                let mut settings = point.stage_settings();
+                settings.slowdown_of_smallest = Some(fault);
+                wanted.push((index, settings));
+            }
+        }
+        self.keep_highest(wanted, measure_impact)
+    }
+
+    /// Starts the temporary faults of each point with an SLO at the peak of its log too, and keeps the worst stage. The peak
+    /// alone is not enough, because a quieter time can be worse, as with passive health checks, which need requests.
+    pub(super) fn try_peaks(&mut self) -> Result<(), E> {
+        let points = self.plan.shown_points().iter();
+        let starts_by_point: Vec<_> = points.map(find_starts_at_peak_ns).collect();
+        for turn in 0..2 {
+            let mut wanted = Vec::new();
+            for (index, starts_ns) in starts_by_point.iter().enumerate() {
+                if let Some(first_fault_ns) = starts_ns.and_then(|starts_ns| starts_ns[turn])
+                    && let Some(point) = self.collect(index)
+                {
+                    let settings = StageSettings {
+                        first_fault_ns,
+                        ..point.stage_settings()
+                    };
+                    wanted.push((index, settings));
+                }
+            }
+            self.keep_highest(wanted, measure_impact)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the verdict of `point`, its longest downtime in seconds, its errors and its p99, in the order of their weight.
+fn measure_impact(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
+    let downtime_s = point.downtime().map_or(0.0, |downtime| downtime.max_s);
+    let [errors, p99_ms] = [MetricId::Errors, MetricId::LatencyMsP99].map(|id| point.observed(id));
+    (point.judge().verdict(), [downtime_s, errors, p99_ms])
+}
+
+/// Returns the index of the first fault of `point` that is also tried on the smallest server.
+pub(super) fn find_movable_slowdown(point: &PlannedPoint) -> Option<usize> {
+    let scenario = point.scenario();
+    (0..scenario.faults.len()).find(|&index| {
+        point.study.has_slo()
+            && scenario.can_slow_smaller_server(index)
+            && !point.states(&format!("faults.{index}.slow.servers"))
+    })
+}
+
+/// Returns two starts for the faults of `point`: the highest rate of its log, which makes their onset worst, and the
+/// busiest period of their own length. A start moves back so that the faults fit into the log, and is left out unless it is
+/// later than the default. Returns `None` unless the point has an SLO, and all its faults end.
+fn find_starts_at_peak_ns(point: &PlannedPoint) -> Option<[Option<Nanos>; 2]> {
+    let scenario = point.scenario();
+    let Arrivals::Trace(trace) = &scenario.workload.arrivals else {
+        return None;
+    };
+    let faults = &scenario.faults;
+    let states_start = (0..faults.len()).any(|index| point.states(&format!("faults.{index}.at")));
+    if !point.study.has_slo() || faults.is_empty() || scenario.has_lasting_fault() || states_start {
+        return None;
+    }
+
+    let to_log_ns = |ns: Nanos| (ns as f64 * trace.speed()) as Nanos;
+    let span_ns = scenario.fault_span_ns();
+    let peaks = &point.study.trace_summary.as_ref()?.peaks;
+    let peak = peaks.find_until(to_log_ns(scenario.duration_ns));
+    let log_starts_ns = [
+        peak.map(|peak| peak.start_ns),
+        peaks.find_busiest_period_ns(to_log_ns(span_ns)),
+    ];
+
+    let latest_ns = scenario.duration_ns.saturating_sub(span_ns.max(SECOND));
+    Some(log_starts_ns.map(|log_ns| {
+        let start_ns = ((log_ns? as f64 / trace.speed()) as Nanos).min(latest_ns);
+        Some(start_ns / MILLISECOND * MILLISECOND).filter(|ns| *ns > scenario.first_fault_ns())
+    }))
+}
