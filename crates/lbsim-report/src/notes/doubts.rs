@@ -122,6 +122,9 @@ const fn describe_distrust(distrust: Distrust) -> &'static str {
         Distrust::OverloadedBaseline => {
             "the queues already grow before the fault. Add servers, or lower `--rate`"
         }
+        Distrust::AssumedBacklog => {
+            "the limits hold only with the assumed backlog. State `servers.N.backlog`"
+        }
         Distrust::UnsettledQueues => SHORT_RUNS,
         Distrust::FewRequests { is_log: true } => SHORT_LOG,
         Distrust::FewRequests { is_log: false } => {

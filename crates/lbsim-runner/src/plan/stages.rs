@@ -137,6 +137,8 @@ pub struct StageSettings {
     pub policy: Option<CommonPolicy>,
     /// The workers of every server, if all have the same. `None` keeps those of the first stage.
     pub workers: Option<u32>,
+    /// See [`Scenario::has_default_backlog`]. Without that backlog, a stage only *repeats* the point, and never gives its results.
+    pub has_default_backlog: bool,
     /// See [`Scenario::always_has_baseline`].
     pub always_has_baseline: bool,
     /// A fixed limit on the p99, which takes the place of a default one. `None` keeps the limits of the first stage.
@@ -154,6 +156,7 @@ impl StageSettings {
             slowdown_of_smallest: scenario.find_slowdown_of_smallest(),
             policy: policies.find(|policy| policy.config() == scenario.policy),
             workers: (workers.len() == 1).then(|| workers[0]),
+            has_default_backlog: scenario.has_default_backlog(),
             always_has_baseline: scenario.always_has_baseline,
             p99_limit_ns: match scenario.measured_limits.last() {
                 Some(limit) if !scenario.has_default_p99_limit => limit.p99_limit_ns(),
@@ -206,6 +209,9 @@ impl PlannedPoint {
         scenario.move_faults_to(settings.first_fault_ns);
         if let Some(fault) = settings.slowdown_of_smallest {
             scenario.slow_down_smallest(fault);
+        }
+        if !settings.has_default_backlog {
+            scenario.remove_default_backlogs();
         }
         if let Some(policy) = settings.policy {
             scenario.policy = policy.config();
@@ -290,13 +296,27 @@ impl Plan {
         [&[first], self.later.of_point(index)].concat()
     }
 
-    /// Returns the last of a point's `stages` whose runs are as long as those of the first.
+    /// Divides a point's `stages` into those that have the backlog of the last one, and the others.
+    pub(crate) fn split_by_backlog(&self, stages: &[Stage]) -> (Vec<Stage>, Vec<Stage>) {
+        let has_default = |stage: &Stage| {
+            self.numbered_spec(stage.spec)
+                .scenario
+                .has_default_backlog()
+        };
+        let last = stages.last().map(has_default);
+        stages
+            .iter()
+            .partition(|stage| Some(has_default(stage)) == last)
+    }
+
+    /// Returns the last of a point's `stages` that lead to its results, and whose runs are as long as those of the first.
     pub fn find_unlengthened(&self, stages: &[Stage]) -> Stage {
+        let (stages, _) = self.split_by_backlog(stages);
         let duration_ns = |stage: &Stage| self.numbered_spec(stage.spec).scenario.duration_ns;
         let mut found = stages[0];
         for stage in stages {
-            if duration_ns(stage) == duration_ns(&found) {
-                found = *stage;
+            if duration_ns(&stage) == duration_ns(&found) {
+                found = stage;
             }
         }
         found

@@ -6,6 +6,7 @@ use sim_core::config::{Arrivals, Scenario};
 use sim_core::util::time::{MICROSECOND, SECOND};
 
 use super::Stages;
+use super::backlog::can_be_repeated;
 use super::logs::MAX_STAGES;
 use super::worst_case::find_movable_slowdown;
 use crate::plan::{Job, Plan, PlannedPoint, StageSettings};
@@ -36,7 +37,10 @@ impl CpuEstimate {
         for spec in &plan.specs {
             let first_ns = spec.job.cost_ns.saturating_mul(plan.replications.into());
             let points = spec.points.iter().map(|index| &plan.points[*index]);
-            let totals_ns = points.map(|point| estimate_max_ns(plan, point, first_ns));
+            let totals_ns = points.map(|point| {
+                let times = 1 + u64::from(plan.needs.settles && can_be_repeated(plan, point));
+                estimate_max_ns(plan, point, first_ns).saturating_mul(times)
+            });
             first_stage_ns = first_stage_ns.saturating_add(first_ns);
             max_ns = max_ns.saturating_add(totals_ns.max().unwrap_or(first_ns));
         }
@@ -92,7 +96,7 @@ impl<E> Stages<'_, E> {
 
         // The stages of one scenario share their first runs. A run that shares a limit counts as if it had its baseline.
         let mut runs_by_spec = BTreeMap::new();
-        for stage in self.list(index) {
+        for stage in self.plan.split_by_backlog(&self.list(index)).0 {
             let runs = runs_by_spec.entry(stage.spec).or_default();
             *runs = stage.replications.max(*runs);
         }

@@ -60,7 +60,8 @@ impl<E> Stages<'_, E> {
                 break;
             }
             tried.extend(&next);
-            self.confirm(next)?;
+            self.confirm(next.clone())?;
+            self.repeat_without_backlog(&next)?;
         }
         Ok(())
     }
@@ -93,7 +94,7 @@ impl<E> Stages<'_, E> {
     }
 
     /// Gives each of these points the stage that tests its verdict, if it needs one and can afford it.
-    fn confirm(&mut self, indices: Vec<usize>) -> Result<(), E> {
+    pub(super) fn confirm(&mut self, indices: Vec<usize>) -> Result<(), E> {
         let mut wanted = Vec::new();
         let mut earlier_by_point = BTreeMap::new();
         for index in indices {

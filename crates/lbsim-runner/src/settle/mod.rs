@@ -8,6 +8,7 @@
 //! | `worst_case.rs` | Tries a fault on the smallest server, and at the peak of a log. |
 //! | `precision.rs` | Adds longer runs or more runs until each result has settled. |
 //! | `confirmation.rs` | Tests a verdict with still longer or more runs, unless the SLO is missed already. |
+//! | `backlog.rs` | Repeats a pass without a limit on the queues of the servers, if the assumed limit was reached. |
 //!
 //! `baselines.rs` decides which runs of these stages get a baseline.
 //!
@@ -15,6 +16,7 @@
 //! are the same on any machine. A step that compares points waits until all of them have their runs, so a shard leaves it
 //! to the command that merges the shards.
 
+mod backlog;
 #[cfg(test)]
 mod baseline_tests;
 mod baselines;
@@ -72,6 +74,7 @@ pub fn run_stages<E>(
         stages.try_peaks()?;
         stages.settle_all()?;
         stages.confirm_verdicts()?;
+        stages.repeat_without_backlog(&Vec::from_iter(0..stages.plan.shown_points().len()))?;
     }
     Ok(stages.runs)
 }

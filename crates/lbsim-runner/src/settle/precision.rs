@@ -50,12 +50,8 @@ impl<E> Stages<'_, E> {
     fn judge_precision(&mut self, index: usize) -> Option<StageSettings> {
         let growth = self.plan.find_growth(&self.plan.points[index])?;
         let mut point = self.collect(index)?;
-        let has_settled = settling::has_settled(&point, growth);
-        point.settling = if has_settled {
-            Settling::Settled
-        } else {
-            Settling::OutOfBudget
-        };
+        point.settling = point.find_settling(growth);
+        let has_settled = point.settling == Settling::Settled;
         let settling_by_point = &mut self.plan.later.settling_by_point;
         settling_by_point.insert(index, point.settling);
 

@@ -218,8 +218,9 @@ fn the_estimate_has_the_first_stage_and_all_that_can_follow() {
         (fixed.to_owned(), 1, 0.0),
         (String::new(), 1, 1.0),
         (CRASH.to_owned(), 1, 1.5),
-        (format!("{CRASH}\nslo.p99 = '1s'"), 3, 3.0),
-        (format!("{CRASH}\nslo.p99 = '1s'\n{fixed}"), 3, 0.0),
+        // A gate can be repeated with its baselines, and all of that without its backlog.
+        (format!("{CRASH}\nslo.p99 = '1s'"), 6, 6.0),
+        (format!("{CRASH}\nslo.p99 = '1s'\n{fixed}"), 6, 0.0),
     ] {
         let plan = plan_sweep(4, &keys, "seed = [1, 2]").plan;
         let first_stage_ns = 2 * 5 * plan.specs[0].job.cost_ns;

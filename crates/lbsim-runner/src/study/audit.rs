@@ -165,6 +165,12 @@ impl SettingsAudit {
             .any(|(path, _)| path_covers(key, path) || path_covers(&of_policy, path))
     }
 
+    /// Returns whether the point relies on the default of `servers.N.backlog`.
+    pub fn assumes_backlog(&self) -> bool {
+        let mut settings = self.settings.iter();
+        settings.any(|setting| setting.doc.path == "servers.N.backlog" && !setting.is_explicit)
+    }
+
     /// Checks the settings of one point, and records its ignored keys and the defaults that it
     /// relies on.
     ///

@@ -54,6 +54,8 @@ pub enum Distrust {
     EqualTimeouts,
     /// See [`Point::is_overloaded_by_setup`].
     OverloadedBaseline,
+    /// The limits hold with the assumed backlog, but not [without it](Point::without_backlog).
+    AssumedBacklog,
     /// A limit is on a percentile for which the runs have too few requests.
     FewRequests {
         /// Whether each run replays the same requests of a log, so that more runs add none.
@@ -92,6 +94,7 @@ impl Distrust {
             | Self::UnusedTarget
             | Self::EqualTimeouts
             | Self::OverloadedBaseline
+            | Self::AssumedBacklog
             | Self::FewRequests { .. }
             | Self::UnsettledQueues => Bias::TooGood,
         }
@@ -115,6 +118,7 @@ impl Distrust {
             Self::UnusedTarget => "fault on unused servers",
             Self::EqualTimeouts => "equal timeouts",
             Self::OverloadedBaseline => "overloaded before the fault",
+            Self::AssumedBacklog => "assumed backlog",
             Self::FewRequests { .. } => "too few requests",
             Self::UnsettledQueues => "runs too short",
         }

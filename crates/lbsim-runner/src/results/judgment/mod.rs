@@ -136,7 +136,7 @@ impl Point {
             );
         }
 
-        self.apply_distrust(checks, distrust)
+        self.apply_repetition(self.apply_distrust(checks, distrust), Self::judge)
     }
 
     /// Judges the runs of this point by a bound of `[expect]`. The first check has the simulated value.
@@ -150,7 +150,24 @@ impl Point {
 
         let mut checks = vec![check];
         checks.extend(self.check_logged_errors(bound));
-        self.apply_distrust(checks, distrust)
+        let judgment = self.apply_distrust(checks, distrust);
+        self.apply_repetition(judgment, |point| point.judge_expectation(bound))
+    }
+
+    /// Distrusts a `judgment` that passes, unless `judge` also passes the point's repetition without a backlog.
+    fn apply_repetition(
+        &self,
+        mut judgment: Judgment,
+        judge: impl Fn(&Self) -> Judgment,
+    ) -> Judgment {
+        let is_met = |judgment: &Judgment| judgment.verdict() == Some(SloVerdict::Met);
+        if let Some(repeated) = &self.without_backlog
+            && is_met(&judgment)
+            && !is_met(&judge(repeated))
+        {
+            judgment.distrust.push(Distrust::AssumedBacklog);
+        }
+        judgment
     }
 
     /// Returns the judgment in which `distrust` is the cause of each finding of `checks` that it can explain.
