@@ -3,6 +3,7 @@
 
 use std::iter::once;
 
+use lbsim_runner::plan::StageSize;
 use lbsim_runner::study::Assignment;
 use sim_core::metrics::MetricId;
 use sim_core::util::format::shell_quote;
@@ -226,11 +227,9 @@ pub fn list_facts(explanation: &Explanation, report: &Report, layout: Layout) ->
     facts.push("Slow means", definition);
 
     let row = &report.rows[explanation.point];
-    if row.has_later_stage() {
-        let (runs, length) = (
-            row.study.replications,
-            number::duration(row.first_duration_ns),
-        );
+    if explanation.size != StageSize::new(&row.scenario, row.runs as u32) {
+        let runs = explanation.size.replications;
+        let length = number::duration(explanation.size.duration_ns);
         let text =
             format!("{runs}, lasting {length} each, so the values can differ from those above.");
         facts.push("Runs", text);

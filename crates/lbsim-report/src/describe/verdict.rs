@@ -1,11 +1,11 @@
 //! Formats a verdict on the SLO, with the limits that have caused it: `missed (p99)`.
 
-use lbsim_runner::results::judgment::Span;
+use lbsim_runner::results::judgment::{Doubt, Span};
 use lbsim_runner::results::slo::{Limit, SloVerdict};
 use sim_core::util::format::unique;
 
-use super::slo::name_limit;
 use crate::analysis::report::Row;
+use crate::format::checks::name_limit;
 use crate::styled::style;
 use crate::styled::text::Text;
 
@@ -15,7 +15,9 @@ pub(super) fn format_verdict(row: &Row) -> Text {
     match row.slo.verdict() {
         None => "-".into(),
         Some(SloVerdict::Met) => style_verdict(SloVerdict::Met),
-        Some(verdict) => style_verdict(verdict) + name_limits(&[row], verdict),
+        Some(verdict) => {
+            style_verdict(verdict) + format!(" ({})", list_limit_names(row, verdict).join(", "))
+        }
     }
 }
 
@@ -28,32 +30,20 @@ pub(super) fn style_verdict(verdict: SloVerdict) -> Text {
     }
 }
 
-/// Names the SLO limits that have `verdict` in any of `rows`, as a suffix such as ` (p99, error rate)`.
-/// Returns an empty string if there are no such limits.
-pub(super) fn name_limits(rows: &[&Row], verdict: SloVerdict) -> String {
-    match &list_limit_names(rows, verdict)[..] {
-        [] => String::new(),
-        names => format!(" ({})", names.join(", ")),
-    }
-}
-
-/// Lists the distinct names of the SLO limits that have `verdict` in any of `rows`.
-pub(super) fn list_limit_names(rows: &[&Row], verdict: SloVerdict) -> Vec<String> {
+/// Lists the distinct names of the causes that give `row` this `verdict`.
+pub(super) fn list_limit_names(row: &Row, verdict: SloVerdict) -> Vec<String> {
     let mut names = Vec::new();
-    for row in rows {
-        // Unless the fleet is full, its queues need not have grown. The runs are then too short to tell, or
-        // end before their faults do.
-        let needs_longer_runs = verdict == SloVerdict::Unclear && !row.scenario.is_at_capacity();
-        for check in row.slo.own_causes(verdict) {
-            names.push(match &check.limit {
-                Limit::SteadyQueues if needs_longer_runs => "run length".to_owned(),
-                _ if check.span == Span::Log => check.name().to_owned(),
-                limit => name_limit(limit),
-            });
-        }
-        if verdict == SloVerdict::Unclear {
-            names.extend(row.slo.distrust.iter().map(|it| it.name().to_owned()));
-        }
+    for check in row.slo.own_causes(verdict) {
+        names.push(match &check.limit {
+            Limit::SteadyQueues if check.doubt() == Some(Doubt::ShortRuns) => {
+                "run length".to_owned()
+            }
+            _ if check.span == Span::Log => check.name().to_owned(),
+            limit => name_limit(limit),
+        });
+    }
+    if verdict == SloVerdict::Unclear {
+        names.extend(row.slo.distrust.iter().map(|it| it.name().to_owned()));
     }
     unique(names.into_iter())
 }

@@ -1,5 +1,6 @@
 //! Formats numbers, tables and scenario errors for people to read.
 
+pub mod checks;
 pub mod concepts;
 pub(crate) mod error_hints;
 pub mod errors;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use lbsim_runner::results::Point;
 use lbsim_runner::results::slo::SloVerdict;
+use lbsim_runner::sweep::Inputs;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::incident::{IncidentResult, Requests};
 
-use super::list_advice;
+use super::doubts::list_advice;
 use crate::analysis::test_points::{point, results};
 use crate::analyze;
 use crate::describe::slo::{describe_failures, describe_slo};
@@ -46,7 +47,7 @@ fn point_with_recurring_outage(fault: &str, changes: &str, requests_afterward: u
 fn advise_on(point: &Point, id: MetricId) -> String {
     let mut judgment = point.judge();
     judgment.checks.retain(|check| check.limit.is_on(id));
-    list_advice(&judgment)[0].to_plain()
+    list_advice(point, &judgment, &Inputs::default())[0].to_plain()
 }
 
 #[test]

@@ -14,24 +14,11 @@ use crate::styled::text::text;
 
 /// Names what the forecast of `point` assumes beyond its log, if it replays a log.
 pub(super) fn check(notes: &mut Notes, point: &Point) {
-    check_default_workers(notes, point);
     if let Arrivals::Trace(trace) = &point.scenario.workload.arrivals
         && let Some(log) = &point.study.trace_summary
     {
         check_stated_workers(notes, point, log);
         check_traffic(notes, point, trace, log);
-    }
-}
-
-/// Warns if the results depend on workers that the user has not stated, and that no log shows.
-fn check_default_workers(notes: &mut Notes, point: &Point) {
-    if let Some(workers) = point.find_assumed_workers() {
-        let message = text!(
-            "The results depend on the workers, and {workers} per server is only an assumption. How many requests can one \
-             server process at a time (its threads, or its database pool)? Add `--concurrency N`.",
-            workers = workers.count()
-        );
-        notes.add(NoteKind::UnknownWorkers, message);
     }
 }
 
@@ -75,10 +62,12 @@ mod tests {
     use std::sync::Arc;
 
     use lbsim_runner::study::DefaultWorkers;
+    use lbsim_runner::sweep::Inputs;
     use lbsim_trace::LoggedFleet;
 
     use super::*;
     use crate::analysis::test_points::{QUIET_FLEET, replay};
+    use crate::notes::distrust;
 
     const TRACE: &str = "workload.arrivals.trace";
 
@@ -93,6 +82,7 @@ mod tests {
         Arc::make_mut(&mut point.study).default_workers = workers;
 
         let mut notes = Notes::default();
+        distrust::warn(&mut notes, &point, &Inputs::default());
         check(&mut notes, &point);
         notes.found.iter().map(|note| note.kind).collect()
     }

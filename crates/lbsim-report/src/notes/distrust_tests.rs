@@ -15,6 +15,7 @@ use sim_core::metrics::run_metrics::RunMetrics;
 use crate::analysis::test_points::{QUIET_FLEET, point, replay, results, with_latencies};
 use crate::analyze;
 use crate::describe::slo::describe_failures;
+use crate::styled::text::Text;
 
 const GATE: &str = "slo.p99 = '<= 1s'\nexpect.p99 = '<= 1s'";
 const HEALTHY: [(MetricId, f64); 3] = [
@@ -173,7 +174,14 @@ fn a_distrusted_point_passes_no_gate_and_its_verdict_names_the_option() {
             option.is_some(),
             "{row}: {text}"
         );
-        assert!(text.contains(option.unwrap_or_default()), "{row}: {text}");
+        let screen = crate::text::results::screen(&report, false);
+        let cause = report.rows[0].slo_cause.as_ref().map(Text::to_plain);
+        assert_eq!(cause.is_some(), option.is_some(), "{row}");
+        if let Some((cause, option)) = cause.zip(option) {
+            assert!(cause.contains(option), "{row}: {cause}");
+            let start = cause.split(' ').take(4).collect::<Vec<_>>().join(" ");
+            assert_eq!(screen.matches(&start).count(), 1, "{row}: {screen}");
+        }
         assert_eq!(report.assertions[0].pass, option.is_none(), "{row}");
     }
 }

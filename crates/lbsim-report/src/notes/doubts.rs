@@ -1,25 +1,43 @@
 //! Says why a verdict is unclear, and how to get a clear verdict.
 
-use lbsim_runner::results::judgment::{Check, Distrust, Doubt, Judgment, Overload};
+use lbsim_runner::results::Point;
+use lbsim_runner::results::judgment::{Check, Doubt, Judgment};
+use lbsim_runner::results::slo::SloVerdict;
+use lbsim_runner::sweep::Inputs;
 use sim_core::settings::units::format_duration;
 
+use super::distrust;
+use crate::analysis::report::Row;
+use crate::format::checks::describe_check;
 use crate::styled::text::{Text, text};
 
-const SHORT_RUNS: &str = "the runs are too short. Set a longer `--duration`";
-const SHORT_LOG: &str = "the log is too short to decide it. Replay a longer log";
+pub(super) const SHORT_RUNS: &str = "the runs are too short. Set a longer `--duration`";
+pub(super) const SHORT_LOG: &str = "the log is too short to decide it. Replay a longer log";
 
-/// Lists the causes of an unclear `judgment` with their advice, in the order in which the user should address them.
-pub(crate) fn list_advice(judgment: &Judgment) -> Vec<Text> {
-    let mut doubts: Vec<Doubt> = judgment.checks.iter().filter_map(Check::doubt).collect();
-    doubts.sort_unstable();
-
+/// Lists what to do about each reason for distrust in the `judgment` of `point`, and about its first doubt. The list is empty
+/// unless the verdict is unclear.
+pub(super) fn list_advice(point: &Point, judgment: &Judgment, inputs: &Inputs) -> Vec<Text> {
+    if judgment.verdict() != Some(SloVerdict::Unclear) {
+        return Vec::new();
+    }
+    let doubt = judgment
+        .own_causes(SloVerdict::Unclear)
+        .filter_map(Check::doubt)
+        .min();
     let reasons = judgment
         .distrust
         .iter()
-        .map(|it| explain(describe_distrust(*it)));
-    reasons
-        .chain(doubts.into_iter().filter_map(describe_doubt))
-        .collect()
+        .map(|it| distrust::describe(*it, point, inputs));
+    reasons.chain(doubt.and_then(describe_doubt)).collect()
+}
+
+/// Returns the cause of the verdict of `row`, which belongs to `point`. Returns `None` if it meets its SLO or has none.
+pub(crate) fn describe_cause(point: &Point, row: &Row, inputs: &Inputs) -> Option<Text> {
+    let check = row.slo.find_deciding_check();
+    match check.and_then(|check| describe_check(row, check)) {
+        Some(sentence) => Some(sentence.into()),
+        None => list_advice(point, &row.slo, inputs).into_iter().next(),
+    }
 }
 
 /// Returns the cause of `doubt` and the advice, as whole sentences. A reason for distrust has its own text.
@@ -62,73 +80,10 @@ fn describe_doubt(doubt: Doubt) -> Option<Text> {
     Some(explain(cause))
 }
 
-fn explain(cause: &str) -> Text {
+/// Returns the sentence that gives `cause` as the reason for an unclear verdict.
+pub(super) fn explain(cause: &str) -> Text {
     text!(
         "The verdict is unclear, because {cause}.",
         cause = Text::from_prose(cause)
     )
-}
-
-/// Returns the cause and the advice without a final period. Most causes also have a warning with the details.
-const fn describe_distrust(distrust: Distrust) -> &'static str {
-    match distrust {
-        Distrust::QueueInLog => {
-            "the logged times include queueing. Set `workload.arrivals.trace.workers` if one server wrote the log, \
-             and otherwise `server`"
-        }
-        Distrust::SeveralBackends => {
-            "the log has several backends. Replay each with its own `--trace`"
-        }
-        Distrust::StreamedResponses => {
-            "the logged times end before the responses do. Set `workload.arrivals.trace.service_time`"
-        }
-        Distrust::ErrorEvents => {
-            "the incomplete lines with a 5xx status could be failed requests. If they repeat a logged request or describe \
-            an outgoing call, remove them. Otherwise, give all requests the same fields for their status and duration"
-        }
-        Distrust::TooFewWorkers => {
-            "the log contradicts `workload.arrivals.trace.workers`. Raise or remove that key"
-        }
-        Distrust::AssumedWorkers(_) => {
-            "the workers of a server are assumed. State them with `--concurrency`"
-        }
-        Distrust::UnconfirmedWorkers => {
-            "the scenario has more workers per server than the log shows. Correct its `concurrency`, or confirm it \
-            with `--concurrency`"
-        }
-        Distrust::DiffersFromLog(_) => {
-            "no replay reproduces the log. Include your current `--policy` and `--balancers`, or describe the \
-            servers with `--service-time` and `--concurrency`"
-        }
-        Distrust::SharedBottleneck(..) => {
-            "the requests of one route slow each other down. Replay a log or a load test at this traffic, or \
-            state its times with `--service-time`"
-        }
-        Distrust::Omitted(Overload::Cores) => {
-            "a load balancer needs 80% of its cores or more. Raise `--balancers` or `balancers.cpu.cores`"
-        }
-        Distrust::Omitted(Overload::ListenQueue) => {
-            "the listen queue overflows. Raise `max_connections`, or set `max_pending`"
-        }
-        Distrust::Omitted(Overload::SlowStart) => {
-            "lbsim does not ramp up `maxconn`. Start at most half of the servers at a time"
-        }
-        Distrust::UnusedTarget => {
-            "the fault has hit only unused servers. Name its servers, as with `servers=0..1`"
-        }
-        Distrust::EqualTimeouts => {
-            "two equal timeouts can expire in either order. Make `--timeout` 5% shorter or longer"
-        }
-        Distrust::OverloadedBaseline => {
-            "the queues already grow before the fault. Add servers, or lower `--rate`"
-        }
-        Distrust::AssumedBacklog => {
-            "the limits hold only with the assumed backlog. State `servers.N.backlog`"
-        }
-        Distrust::UnsettledQueues => SHORT_RUNS,
-        Distrust::FewRequests { is_log: true } => SHORT_LOG,
-        Distrust::FewRequests { is_log: false } => {
-            "there are too few requests for a limited percentile. Raise `--replications`"
-        }
-    }
 }

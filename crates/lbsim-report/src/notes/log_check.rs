@@ -14,8 +14,8 @@ use crate::format::number::{format_rounded_duration, millis, pluralize};
 use crate::styled::style;
 use crate::styled::text::{Text, text};
 
-/// Warns about each log that none of its checks reproduces, and names each log that has no check.
-pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {
+/// Names each log that has no check.
+pub(super) fn find_unchecked_logs(notes: &mut Notes, results: &Results) {
     let points = &results.points;
     let logs = points
         .iter()
@@ -29,9 +29,6 @@ pub(super) fn compare_with_logs(notes: &mut Notes, results: &Results) {
 
         if !results.log_checks.iter().any(replays_log) && log.is_log() {
             explain_missing_check(notes, log);
-        }
-        if let Some(closest) = points[notes.points[0]].difference_from_log {
-            notes.add(NoteKind::DiffersFromLog, describe(&closest, log));
         }
     }
 }
@@ -60,7 +57,7 @@ fn explain_missing_check(notes: &mut Notes, log: &Summary) {
 }
 
 /// Returns the warning that the check differs from its log.
-fn describe(comparison: &Comparison, log: &Summary) -> Text {
+pub(super) fn describe_difference(comparison: &Comparison, log: &Summary) -> Text {
     let format_ns = |ns: Nanos| format_rounded_duration(ns as f64);
     let difference = if comparison.latency_excess() > 1.0 {
         format!(
@@ -124,6 +121,7 @@ mod tests {
 
     use super::*;
     use crate::analysis::test_points::{QUIET_FLEET, replay, results};
+    use crate::notes::distrust;
 
     /// Returns a check of a log of `fleet`, which gives this mean, p99 and mean wait.
     fn make_check(fleet: LoggedFleet, [mean_ms, p99_ms, wait_ms]: [f64; 3]) -> Point {
@@ -142,7 +140,8 @@ mod tests {
         mark_differing(&mut results.points, &results.log_checks);
 
         let mut notes = Notes::default();
-        compare_with_logs(&mut notes, &results);
+        distrust::warn(&mut notes, &results.points[0], &results.inputs);
+        find_unchecked_logs(&mut notes, &results);
         notes
             .found
             .into_iter()

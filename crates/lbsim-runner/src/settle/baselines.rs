@@ -236,11 +236,6 @@ impl Point {
         LimitCounts::new(&self.scenario, &self.list_incidents(), limit)
     }
 
-    fn list_incidents(&self) -> Vec<&IncidentResult> {
-        let incidents = self.run_metrics().map(|run| run.incident.as_deref());
-        incidents.flatten().collect()
-    }
-
     /// Returns whether the runs fail a check whose verdict a baseline can improve. That is the limit on the downtime, or a
     /// limit for which the short time before the incident has stood in for the baseline.
     fn may_fail_without_baseline(&self) -> bool {

@@ -1,7 +1,11 @@
 //! Compares the value of a metric with a bound.
 
+use std::cmp::Reverse;
+
+use sim_core::metrics::incident::LimitCounts;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::util::statistics::Interval;
+use sim_core::util::time::seconds;
 
 use super::{Check, Doubt, Finding, Miss, Span};
 use crate::results::slo::Limit;
@@ -102,12 +106,35 @@ impl Point {
             ..value.estimate
         });
         let explain = || self.explain_outages(bound.metric, Some(value));
+        let mut finding = Finding::from_ends(ends.map(|end| bound.accepts(end)), explain);
+        if finding == Finding::Missed(Miss::Value) && bound.comparison.is_upper_bound() {
+            finding = Finding::Missed(self.explain_long_downtime(bound));
+        }
         Some(Check {
             limit: Limit::Bound(bound.clone()),
             span: Span::WorstRun,
             value: Some(value),
-            finding: Finding::from_ends(ends.map(|end| bound.accepts(end)), explain),
+            finding,
         })
+    }
+
+    /// Returns the [`Miss::Downtime`] of runs that exceed `bound`.
+    fn explain_long_downtime(&self, bound: &Expectation) -> Miss {
+        let mut incidents = self.list_incidents();
+        incidents.sort_by_key(|incident| Reverse(incident.downtime_ns()));
+        let runs = incidents.partition_point(|it| !bound.accepts(seconds(it.downtime_ns())));
+
+        let mut causes = Vec::new();
+        for (index, limit) in incidents[0].limits.iter().enumerate() {
+            let count = |incidents| LimitCounts::new(&self.scenario, incidents, index);
+            if count(&incidents[..1]).is_some_and(|bad| bad.has_own_outage())
+                || count(&incidents).is_some_and(|bad| bad.has_pooled_outage())
+            {
+                causes.push(*limit);
+            }
+        }
+        let cause = causes.pop().filter(|_| causes.is_empty());
+        Miss::Downtime { runs, cause }
     }
 
     /// Returns the range in which the true `value` of the metric of `bound` may lie.

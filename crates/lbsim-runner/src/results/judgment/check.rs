@@ -1,6 +1,7 @@
 //! The result of comparing one limit with one value.
 
 use sim_core::metrics::{Metric, MetricId};
+use sim_core::model::slo_limit::SloLimit;
 
 use super::Doubt;
 use crate::results::Cell;
@@ -54,6 +55,15 @@ pub enum Finding {
 pub enum Miss {
     /// The value is beyond the limit.
     Value,
+    /// The downtime of some runs is too long.
+    Downtime {
+        /// The number of these runs.
+        runs: usize,
+        /// The limit that the worst run exceeds during its outages, unless there are several.
+        cause: Option<SloLimit>,
+    },
+    /// The requests before the incident miss the limit, although the whole run may meet it.
+    BeforeIncident,
     /// Most requests fail, so that a latency describes only the few others.
     MostFailed,
     /// In some run, all closed-loop clients wait from the last fault to the end.

@@ -34,7 +34,7 @@ pub enum Distrust {
     StreamedResponses,
     /// The verdict depends on whether the [error events](lbsim_trace::ErrorEvents) of the log are failed requests.
     ErrorEvents,
-    /// See [`Point::has_too_few_logged_workers`].
+    /// The log contradicts the number of workers that the user has stated for its servers.
     TooFewWorkers,
     /// The results depend on these workers per server, which neither the user nor a log has given.
     AssumedWorkers(DefaultWorkers),
@@ -47,8 +47,8 @@ pub enum Distrust {
     SharedBottleneck(ContendedRoute, Bias),
     /// See [`Point::find_omitted_overload`].
     Omitted(Overload),
-    /// In some run, lbsim has chosen only servers without requests for a fault.
-    UnusedTarget,
+    /// In some run, lbsim has chosen only servers without requests for the fault at this index.
+    UnusedTarget(usize),
     /// Requests time out, and a timeout of the load balancer equals that of the client. Either can expire first in a
     /// real system.
     EqualTimeouts,
@@ -91,7 +91,7 @@ impl Distrust {
             | Self::UnconfirmedWorkers
             | Self::DiffersFromLog(_)
             | Self::Omitted(_)
-            | Self::UnusedTarget
+            | Self::UnusedTarget(_)
             | Self::EqualTimeouts
             | Self::OverloadedBaseline
             | Self::AssumedBacklog
@@ -106,7 +106,7 @@ impl Distrust {
             Self::QueueInLog => "queueing in the log",
             Self::SeveralBackends => "several backends",
             Self::StreamedResponses => "streamed responses",
-            Self::ErrorEvents => "incomplete 5xx lines",
+            Self::ErrorEvents => "possible errors in the log",
             Self::TooFewWorkers => "too few logged workers",
             Self::AssumedWorkers(_) => "assumed workers",
             Self::UnconfirmedWorkers => "more workers than the log",
@@ -115,7 +115,7 @@ impl Distrust {
             Self::Omitted(Overload::Cores) => "busy load balancer",
             Self::Omitted(Overload::ListenQueue) => "full listen queue",
             Self::Omitted(Overload::SlowStart) => "slow start of maxconn",
-            Self::UnusedTarget => "fault on unused servers",
+            Self::UnusedTarget(_) => "fault on unused servers",
             Self::EqualTimeouts => "equal timeouts",
             Self::OverloadedBaseline => "overloaded before the fault",
             Self::AssumedBacklog => "assumed backlog",
@@ -181,8 +181,8 @@ impl Point {
             self.difference_from_log.map(Distrust::DiffersFromLog),
             self.find_shared_bottleneck(),
             self.find_omitted_overload().map(Distrust::Omitted),
-            self.has_chosen_unused_servers()
-                .then_some(Distrust::UnusedTarget),
+            self.find_fault_on_unused_servers()
+                .map(Distrust::UnusedTarget),
             self.has_racing_timeouts()
                 .then_some(Distrust::EqualTimeouts),
             self.is_overloaded_by_setup()
@@ -222,7 +222,7 @@ impl Point {
     }
 
     /// Returns the workers per server, if the results depend on them, and neither the user nor the log gives their number.
-    pub fn find_assumed_workers(&self) -> Option<DefaultWorkers> {
+    fn find_assumed_workers(&self) -> Option<DefaultWorkers> {
         self.study.default_workers.filter(|workers| match workers {
             DefaultWorkers::Assumed(_) => true,
             DefaultWorkers::Fewest(_) => self.may_be_busier_than_log(),
@@ -231,13 +231,13 @@ impl Point {
     }
 
     /// Returns whether the log contradicts the number of workers that the user has stated for its servers.
-    pub fn has_too_few_logged_workers(&self) -> bool {
+    fn has_too_few_logged_workers(&self) -> bool {
         let fleet = self.study.trace_summary.as_ref().map(|log| log.fleet);
         fleet.is_some_and(|fleet| fleet.latency.is_some() && fleet.early_share > MAX_EARLY_SHARE)
     }
 
     /// Returns whether requests time out, and the scenario has [equal timeouts](find_equal_timeouts).
-    pub fn has_racing_timeouts(&self) -> bool {
+    fn has_racing_timeouts(&self) -> bool {
         let mut retried = self.run_metrics().filter_map(|run| run.retried_tries);
         find_equal_timeouts(&self.scenario).contains(&true)
             && (self.observed(MetricId::TimedOut) > 0.0
@@ -257,16 +257,16 @@ impl Point {
         2 * growing.count() > self.run_metrics().count()
     }
 
-    /// Returns whether a count or a percentage has selected only unused servers in some run. A user who names unused
+    /// Returns the first fault whose count or percentage has selected only unused servers in some run. A user who names unused
     /// servers, such as backups, asks about exactly these.
-    fn has_chosen_unused_servers(&self) -> bool {
+    fn find_fault_on_unused_servers(&self) -> Option<usize> {
         let runs = self.run_metrics();
-        let mut indices = runs.flat_map(|run| &run.faults_on_unused_servers);
+        let indices = runs.flat_map(|run| &run.faults_on_unused_servers);
         let is_unnamed = |index: &usize| {
             let fault = self.scenario.faults.get(*index);
             fault.is_some_and(|fault| fault.kind.has_unnamed_servers())
         };
-        indices.any(is_unnamed)
+        indices.copied().filter(is_unnamed).min()
     }
 
     /// Returns [`Distrust::FewRequests`] if `check` is on a percentile of too few requests to meet any limit.

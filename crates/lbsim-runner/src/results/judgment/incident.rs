@@ -117,7 +117,9 @@ impl Point {
             && (check.verdict() == SloVerdict::Missed || is_missed_before_incident(runs, index))
         {
             check.span = Span::WithoutIncident;
-            check.finding = Finding::Missed(Miss::Value);
+            if check.verdict() != SloVerdict::Missed {
+                check.finding = Finding::Missed(Miss::BeforeIncident);
+            }
         } else if check.verdict() != SloVerdict::Met {
             // The incident may be the only cause of a violation over the whole run.
             check.span = Span::IncludingIncident;

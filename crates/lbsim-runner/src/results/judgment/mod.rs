@@ -74,6 +74,24 @@ impl Judgment {
             .filter(|check| check.doubt() != Some(Doubt::Distrusted))
     }
 
+    /// Returns the check that best explains a verdict other than `met`, unless the distrust does. A miss that no simulated
+    /// queue has caused is the most certain.
+    pub fn find_deciding_check(&self) -> Option<&Check> {
+        let causes = self.own_causes(self.verdict()?);
+        match self.verdict()? {
+            SloVerdict::Missed => causes.min_by_key(|check| {
+                !matches!(
+                    check.finding,
+                    Finding::Missed(Miss::LoggedErrors | Miss::Cores)
+                )
+            }),
+            SloVerdict::Unclear if self.distrust.is_empty() => {
+                causes.min_by_key(|check| check.doubt())
+            }
+            SloVerdict::Unclear | SloVerdict::Met => None,
+        }
+    }
+
     /// Returns the worst of the checks of `limit`.
     pub fn find_check(&self, limit: &Limit) -> Option<&Check> {
         let checks = self.checks.iter().filter(|check| check.limit == *limit);
