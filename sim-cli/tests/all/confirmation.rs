@@ -195,7 +195,7 @@ fn more_waiting_requests_than_haproxy_can_queue_censor_the_errors() {
 fn the_usual_bursts_of_a_fleet_do_not_fail_the_confirmation_of_a_harmless_fault() {
     let (code, screen) = run(
         &Sandbox::with_files(&[]),
-        "run --servers 6 --service-time 50ms --rate 400 --policy round_robin --fault pause(for=1ms) --slo p99=420ms",
+        "run --servers 6 --concurrency 4 --service-time 50ms --rate 400 --policy round_robin --fault pause(for=1ms) --slo p99=420ms",
     );
     assert_eq!(code, 0, "{screen}");
     assert_contains(&screen, &["Runs 80, "]);

@@ -244,7 +244,7 @@ fn a_pool_behind_one_route_keeps_a_forecast_for_more_traffic_from_passing() {
         &screen,
         &[
             "unclear (shared bottleneck)",
-            &format!("route in line {line} "),
+            &format!("(line {line} is such a request)"),
             "`--service-time`",
         ],
     );
@@ -398,7 +398,7 @@ fn write_log_with_events(events: usize) -> Sandbox {
 
 #[test]
 fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
-    let doubt = "incomplete 5xx lines";
+    let doubt = "possible errors in the log";
     for (events, options, expected, reason) in [
         (100, "--slo errors=7.1%", 0, "met"),
         (100, "--slo errors=6.9%", 1, doubt),
@@ -416,7 +416,7 @@ fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
         let (code, screen) = gate(&sandbox, &format!("--servers 2 {options}"));
         assert_eq!(code, expected, "{options}: {screen}");
         assert_eq!(screen.contains(doubt), reason == doubt, "{screen}");
-        let lines = format!("{events} incomplete lines with a 5xx status (first: line 2)");
+        let lines = format!("{events} possible errors (lines that only mention a 5xx status, such as line 2)");
         assert_contains(&screen, &[reason, &lines]);
     }
 }
@@ -433,6 +433,6 @@ fn a_5xx_in_a_message_makes_only_a_verdict_on_errors_unclear() {
     for (limit, expected) in [("errors=19.9%", 1), ("errors=20.1%", 0), ("p99=2s", 0)] {
         let (code, screen) = gate(&sandbox, &format!("--servers 2 --slo {limit}"));
         assert_eq!(code, expected, "{limit}: {screen}");
-        assert_eq!(screen.contains("incomplete 5xx lines"), expected == 1);
+        assert_eq!(screen.contains("possible errors in the log"), expected == 1);
     }
 }

@@ -17,9 +17,7 @@ impl<E> Stages<'_, E> {
         let mut earlier = Vec::new();
         for &index in indices {
             if let Some(point) = self.collect_if_shedding(index) {
-                let mut settings =
-                    StageSettings::new(&point.first_scenario, self.plan.replications);
-                settings.has_default_backlog = false;
+                let settings = self.plan_repetition(index, &point);
                 wanted.push((index, settings));
                 earlier.push((
                     index,
@@ -47,6 +45,23 @@ impl<E> Stages<'_, E> {
                 .extend(confirmation.map(|size| (index, size)));
         }
         Ok(())
+    }
+
+    /// Returns the first stage of the repetition of `point`, which is at `index`. Longer queues need more time to drain.
+    fn plan_repetition(&self, index: usize, point: &Point) -> StageSettings {
+        let mut settings = StageSettings::new(&point.first_scenario, self.plan.replications);
+        settings.has_default_backlog = false;
+
+        let planned = &self.plan.points[index];
+        if !planned.states("duration")
+            && let Some(scenario) = planned.vary(settings)
+        {
+            settings.size.duration_ns = settings
+                .size
+                .duration_ns
+                .max(scenario.default_duration_ns());
+        }
+        settings
     }
 
     /// Returns the point at `index`, if it passes a limit, its assumed backlog has filled in any stage, and it has not been

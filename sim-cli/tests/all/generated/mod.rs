@@ -6,6 +6,7 @@
 //! `LBSIM_CASE=detection` runs only that oracle. The test is slow, so it also needs `-- --ignored`.
 
 mod case;
+mod causes;
 mod designs;
 mod draw;
 mod inputs;
@@ -58,6 +59,7 @@ const ORACLES: &[(&str, Oracle)] = &[
     ("removal_after_crash", designs::removal_after_crash),
     ("restart_after_crash", designs::restart_after_crash),
     ("steady_control_traffic", designs::steady_control_traffic),
+    ("supported_cause", causes::supported_cause),
 ];
 
 #[test]
