@@ -416,7 +416,9 @@ fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
         let (code, screen) = gate(&sandbox, &format!("--servers 2 {options}"));
         assert_eq!(code, expected, "{options}: {screen}");
         assert_eq!(screen.contains(doubt), reason == doubt, "{screen}");
-        let lines = format!("{events} possible errors (lines that only mention a 5xx status, such as line 2)");
+        let lines = format!(
+            "{events} possible errors (lines that only mention a 5xx status, such as line 2)"
+        );
         assert_contains(&screen, &[reason, &lines]);
     }
 }

@@ -17,7 +17,9 @@ fn draw_gate(case: &mut Case) -> String {
     let load = case.pick("--rate=40% --rate=70% --rate=90% --rate=110% --rate=40/s");
     let policy = case.pick("round_robin random least_connections haproxy nginx");
     let fault = case.pick("none none crash hang(for=5s) slow(for=10s) fail_fast(share=0.1) spike(factor=4,for=20s) add");
-    let limits = case.pick("1% 0.1%,downtime=off p99=1s p99=1500ms,downtime=20s mean=300ms errors=20 downtime=300s");
+    let limits = case.pick(
+        "1% 0.1%,downtime=off p99=1s p99=1500ms,downtime=20s mean=300ms errors=20 downtime=300s",
+    );
     let other = case.pick(
         "clients.timeout=2s clients.timeout=off balancers.cpu={cores=0.002} servers.0.backlog=off heartbeat.interval=1s",
     );
@@ -38,24 +40,47 @@ pub fn supported_cause(case: &mut Case) -> OracleResult<()> {
     for warning in items(&result["warnings"]).iter().filter_map(Value::as_str) {
         let is_too_good = TOO_GOOD.iter().any(|words| warning.contains(words));
         require!(!is_too_good || verdict != "met", "met beside: {warning}");
-        require!(!is_too_good || !warning.contains("too high"), "both directions: {warning}");
+        require!(
+            !is_too_good || !warning.contains("too high"),
+            "both directions: {warning}"
+        );
     }
 
     let cause = point["slo_cause"].as_str().unwrap_or_default();
-    require!(cause.is_empty() == (verdict == "met"), "{verdict} has the cause `{cause}`");
-    let has_advice = items(&result["notes"]).iter().any(|note| note["kind"] == "unclear");
-    require!(has_advice == (verdict == "unclear"), "{verdict} has no fitting advice");
+    require!(
+        cause.is_empty() == (verdict == "met"),
+        "{verdict} has the cause `{cause}`"
+    );
+    let has_advice = items(&result["notes"])
+        .iter()
+        .any(|note| note["kind"] == "unclear");
+    require!(
+        has_advice == (verdict == "unclear"),
+        "{verdict} has no fitting advice"
+    );
 
-    if let Some([shown_s, allowed_s]) = read_numbers(r"for (?:up to )?(#) s\. The SLO allows (#) s", cause) {
+    if let Some([shown_s, allowed_s]) =
+        read_numbers(r"for (?:up to )?(#) s\. The SLO allows (#) s", cause)
+    {
         let longest_s = point["downtime_range_s"][1].as_f64().expect("an incident");
-        require!(shown_s > allowed_s && (shown_s / longest_s - 1.0).abs() < ROUNDING, "{longest_s} s, but: {cause}");
-    } else if verdict == "missed" && let Some(numbers) = read_value_and_limit(r"is (?:> )?(#)", cause) {
+        require!(
+            shown_s > allowed_s && (shown_s / longest_s - 1.0).abs() < ROUNDING,
+            "{longest_s} s, but: {cause}"
+        );
+    } else if verdict == "missed"
+        && let Some(numbers) = read_value_and_limit(r"is (?:> )?(#)", cause)
+    {
         require!(numbers[0] >= numbers[1], "missed, but: {cause}");
-    } else if verdict == "unclear" && let Some([value, limit]) = read_value_and_limit("is (#)", cause) {
+    } else if verdict == "unclear"
+        && let Some([value, limit]) = read_value_and_limit("is (#)", cause)
+    {
         // The whole run is only a reason for doubt, if the limit holds after the incident.
         let width = read_numbers("± (#)", cause).map_or(f64::INFINITY, |[width]| width);
         let is_near = (value - limit).abs() <= width + ROUNDING * limit;
-        require!(is_near || cause.starts_with("Over the whole run"), "unclear, but: {cause}");
+        require!(
+            is_near || cause.starts_with("Over the whole run"),
+            "unclear, but: {cause}"
+        );
     }
     Ok(())
 }
