@@ -213,11 +213,14 @@ fn format_errors(score: &Score, is_count: bool) -> String {
 pub fn list_facts(explanation: &Explanation, report: &Report, layout: Layout) -> Facts {
     let trials = &explanation.trials;
     let mut facts = Facts::new();
-    if trials.iter().all(|trial| trial.effect != Effect::Helps) {
+    let row = &report.rows[explanation.point];
+    if row.omits_overload {
+        facts.push("Note", "The table omits the overload in the warning above.");
+    } else if trials.iter().all(|trial| trial.effect != Effect::Helps) {
         let gain = percentage(MIN_GAIN);
         facts.push(
             "Note",
-            format!("No single change clearly removes {gain} of them without more errors or longer waits."),
+            format!("No single change clearly removes {gain} of the failed or slow requests without more errors or longer waits."),
         );
     }
 
@@ -226,7 +229,6 @@ pub fn list_facts(explanation: &Explanation, report: &Report, layout: Layout) ->
         format!("a latency over {threshold}. The table covers the whole run after the warm-up.");
     facts.push("Slow means", definition);
 
-    let row = &report.rows[explanation.point];
     if explanation.size != StageSize::new(&row.scenario, row.runs as u32) {
         let runs = explanation.size.replications;
         let length = number::duration(explanation.size.duration_ns);

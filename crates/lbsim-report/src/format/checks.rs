@@ -97,6 +97,7 @@ pub fn describe_check(row: &Row, check: &Check) -> Option<String> {
         | (_, Finding::Missed(Miss::Downtime { .. })) => String::new(),
         (Span::WorstRun, _) => "in the worst run, ".to_owned(),
         (Span::FirstStage, _) => format!("in runs of {}, ", format_length(row.first_duration_ns)),
+        (Span::Afterward, _) if row.scenario.has_lasting_fault() => "at the end, ".to_owned(),
         (Span::Afterward, _) => "after the incident, ".to_owned(),
         (Span::IncludingIncident, _) => "over the whole run, ".to_owned(),
         (Span::Log, _) => "in the log, ".to_owned(),
