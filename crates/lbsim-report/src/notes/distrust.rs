@@ -12,7 +12,7 @@ use sim_core::util::format::shell_quote;
 use sim_core::util::time::Nanos;
 
 use super::Notes;
-use super::doubts::{SHORT_LOG, SHORT_RUNS, explain};
+use super::doubts::{SHORT_LOG, SHORT_RUNS, describe_doubt, explain};
 use super::log_check::describe_difference;
 use super::logged_times::{SET_SERVER, SET_WORKERS, describe_slowdown};
 use crate::analysis::report::{NoteKind, Report, Row};
@@ -132,7 +132,7 @@ pub(super) fn describe(distrust: Distrust, point: &Point, inputs: &Inputs) -> Te
         Distrust::AssumedBacklog => describe_backlog(point),
         Distrust::FewRequests { is_log: true } => explain(SHORT_LOG),
         Distrust::FewRequests { is_log: false } => {
-            explain("there are too few requests for a limited percentile. Raise `--replications`")
+            explain("there are too few requests for a limit. Raise `--replications`")
         }
         Distrust::UnsettledQueues => explain(SHORT_RUNS),
     }
@@ -163,9 +163,12 @@ fn describe_backlog(point: &Point) -> Text {
             let cause = row
                 .slo
                 .find_deciding_check()
-                .and_then(|check| describe_check(&row, check));
-            let cause = cause.map_or_default(|cause| format!(" {cause}"));
-            text!("With `backlog=off`, the limits are not met.{cause}", cause)
+                .and_then(|check| match check.doubt() {
+                    Some(doubt) => describe_doubt(doubt),
+                    None => describe_check(&row, check).map(Text::from),
+                });
+            let cause = cause.map_or_default(|cause| text!(" {cause}", cause));
+            text!("With `backlog=off`, the runs do not pass.{cause}", cause)
         }
     };
     text!(

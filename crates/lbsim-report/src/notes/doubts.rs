@@ -41,7 +41,7 @@ pub(crate) fn describe_cause(point: &Point, row: &Row, inputs: &Inputs) -> Optio
 }
 
 /// Returns the cause of `doubt` and the advice, as whole sentences. A reason for distrust has its own text.
-fn describe_doubt(doubt: Doubt) -> Option<Text> {
+pub(super) fn describe_doubt(doubt: Doubt) -> Option<Text> {
     let cause = match doubt {
         Doubt::Distrusted => return None,
         Doubt::Overload => {

@@ -296,17 +296,15 @@ impl Plan {
         [&[first], self.later.of_point(index)].concat()
     }
 
-    /// Divides a point's `stages` into those that have the backlog of the last one, and the others.
+    /// Divides those of a point's `stages` whose faults have the targets of the last one: into those that have its backlog too,
+    /// and so lead to its results, and the others.
     pub(crate) fn split_by_backlog(&self, stages: &[Stage]) -> (Vec<Stage>, Vec<Stage>) {
-        let has_default = |stage: &Stage| {
-            self.numbered_spec(stage.spec)
-                .scenario
-                .has_default_backlog()
-        };
-        let last = stages.last().map(has_default);
-        stages
-            .iter()
-            .partition(|stage| Some(has_default(stage)) == last)
+        let scenario = |stage: &Stage| &self.numbered_spec(stage.spec).scenario;
+        let target = |stage: &Stage| scenario(stage).find_slowdown_of_smallest();
+        let has_default = |stage: &Stage| scenario(stage).has_default_backlog();
+        let last = &stages[stages.len() - 1];
+        let with_target = stages.iter().filter(|stage| target(stage) == target(last));
+        with_target.partition(|stage| has_default(stage) == has_default(last))
     }
 
     /// Returns the last of a point's `stages` that lead to its results, and whose runs are as long as those of the first.

@@ -273,17 +273,16 @@ impl Study {
             return false;
         }
 
-        let mut limits_mean = false;
-        let mut limits_percentile = self.has_default_p99_limit();
-        let mut limits_downtime = false;
-        for limit in self.slo_limits() {
-            match limit.measured() {
-                Some(SloLimit::MeanLatency { .. }) => limits_mean = true,
-                Some(SloLimit::Percentile { .. }) => limits_percentile = true,
-                _ => limits_downtime |= limit.is_on(MetricId::DowntimeS),
-            }
-        }
-        limits_mean && limits_downtime && !limits_percentile
+        let limits = self.slo_limits();
+        let measured = || limits.iter().filter_map(|it| it.measured_in(scenario));
+        let limits_percentile = |class| {
+            measured().any(|it| matches!(it, SloLimit::Percentile { .. }) && it.class() == class)
+        };
+        let hides = |limit| matches!(limit, SloLimit::MeanLatency { class, .. } if !limits_percentile(class));
+        !self.has_default_p99_limit()
+            && !limits_percentile(None)
+            && limits.iter().any(|limit| limit.is_on(MetricId::DowntimeS))
+            && measured().any(hides)
     }
 }
 

@@ -14,37 +14,12 @@ impl<E> Stages<'_, E> {
     /// those of their earlier stages.
     pub(super) fn repeat_without_backlog(&mut self, indices: &[usize]) -> Result<(), E> {
         let mut wanted = Vec::new();
-        let mut earlier = Vec::new();
         for &index in indices {
             if let Some(point) = self.collect_if_shedding(index) {
-                let settings = self.plan_repetition(index, &point);
-                wanted.push((index, settings));
-                earlier.push((
-                    index,
-                    self.find_last(index),
-                    point.settling,
-                    point.confirmation,
-                ));
-                self.plan.later.confirmation_by_point.remove(&index);
+                wanted.push((index, self.plan_repetition(index, &point)));
             }
         }
-
-        let mut repeated = self.run(wanted)?;
-        self.settle(repeated.clone())?;
-        repeated.retain(|index| self.plan.points[*index].study.has_slo());
-        self.excuse_usual_bursts(&repeated)?;
-        self.confirm(repeated)?;
-
-        for (index, stage, settling, confirmation) in earlier {
-            self.return_to(index, stage);
-            let later = &mut self.plan.later;
-            later.settling_by_point.insert(index, settling);
-            later.confirmation_by_point.remove(&index);
-            later
-                .confirmation_by_point
-                .extend(confirmation.map(|size| (index, size)));
-        }
-        Ok(())
+        self.repeat(wanted, |_, _| false)
     }
 
     /// Returns the first stage of the repetition of `point`, which is at `index`. Longer queues need more time to drain.

@@ -38,7 +38,14 @@ impl CpuEstimate {
             let first_ns = spec.job.cost_ns.saturating_mul(plan.replications.into());
             let points = spec.points.iter().map(|index| &plan.points[*index]);
             let totals_ns = points.map(|point| {
-                let times = 1 + u64::from(plan.needs.settles && can_be_repeated(plan, point));
+                let repetitions = [
+                    can_be_repeated(plan, point),
+                    find_movable_slowdown(point).is_some(),
+                ];
+                let times = 1 + repetitions
+                    .map(|it| u64::from(it && plan.needs.settles))
+                    .iter()
+                    .sum::<u64>();
                 estimate_max_ns(plan, point, first_ns).saturating_mul(times)
             });
             first_stage_ns = first_stage_ns.saturating_add(first_ns);
@@ -63,8 +70,6 @@ fn estimate_max_ns(plan: &Plan, point: &PlannedPoint, first_ns: u64) -> u64 {
         later_ns = find_budget_ns(first_ns);
     } else if matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
         later_ns = first_ns.saturating_mul(MAX_STAGES);
-    } else if find_movable_slowdown(point).is_some() {
-        later_ns = first_ns;
     }
     let total_ns = first_ns.saturating_add(later_ns);
 

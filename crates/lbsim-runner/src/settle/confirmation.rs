@@ -48,7 +48,8 @@ impl<E> Stages<'_, E> {
         }
         self.excuse_usual_bursts(&indices)?;
         let Some(search) = self.find_search() else {
-            return self.confirm(indices);
+            self.confirm(indices.clone())?;
+            return self.repeat_on_other_target(&indices);
         };
 
         let mut tried = BTreeSet::new();
@@ -61,6 +62,7 @@ impl<E> Stages<'_, E> {
             }
             tried.extend(&next);
             self.confirm(next.clone())?;
+            self.repeat_on_other_target(&next)?;
             self.repeat_without_backlog(&next)?;
         }
         Ok(())

@@ -144,6 +144,43 @@ impl<E> Stages<'_, E> {
         Ok(())
     }
 
+    /// Starts each point of `wanted` again with other settings, which get their own stages and their own budget. Then returns
+    /// to its earlier results, unless `replaces` holds for them and the new ones.
+    fn repeat(
+        &mut self,
+        wanted: Vec<(usize, StageSettings)>,
+        replaces: impl Fn(&Point, &Point) -> bool,
+    ) -> Result<(), E> {
+        let mut earlier = Vec::new();
+        for &(index, _) in &wanted {
+            let stage = self.find_last(index);
+            earlier.extend(self.collect(index).map(|point| (index, stage, point)));
+            self.plan.later.confirmation_by_point.remove(&index);
+        }
+
+        let mut repeated = self.run(wanted)?;
+        self.settle(repeated.clone())?;
+        repeated.retain(|index| self.plan.points[*index].study.has_slo());
+        self.excuse_usual_bursts(&repeated)?;
+        self.confirm(repeated)?;
+
+        for (index, stage, before) in earlier {
+            if self
+                .collect(index)
+                .is_some_and(|after| replaces(&before, &after))
+            {
+                continue;
+            }
+            self.return_to(index, stage);
+            let later = &mut self.plan.later;
+            later.settling_by_point.insert(index, before.settling);
+            let confirmations = &mut later.confirmation_by_point;
+            confirmations.remove(&index);
+            confirmations.extend(before.confirmation.map(|size| (index, size)));
+        }
+        Ok(())
+    }
+
     /// Executes the runs that the last stages of these points still lack.
     fn execute_last_stages(&mut self, indices: &[usize]) -> Result<(), E> {
         let stages = indices.iter().map(|index| self.find_last(*index));

@@ -25,6 +25,26 @@ impl<E> Stages<'_, E> {
         self.keep_highest(wanted, measure_impact)
     }
 
+    /// Settles and confirms the target that [`Self::try_smallest_servers`] has not kept, for those of these points that may
+    /// still pass. Its rare outages may be the worse ones.
+    pub(super) fn repeat_on_other_target(&mut self, indices: &[usize]) -> Result<(), E> {
+        let mut wanted = Vec::new();
+        for &index in indices {
+            if let Some(fault) = find_movable_slowdown(&self.plan.points[index])
+                && let Some(point) = self.collect(index)
+                && point.judge().may_be_met()
+            {
+                let mut settings =
+                    StageSettings::new(&point.first_scenario, self.plan.replications);
+                settings.slowdown_of_smallest = settings.slowdown_of_smallest.xor(Some(fault));
+                wanted.push((index, settings));
+            }
+        }
+        self.repeat(wanted, |before, after| {
+            after.judge().verdict() > before.judge().verdict()
+        })
+    }
+
     /// Starts the temporary faults of each point with an SLO at the peak of its log too, and keeps the worst stage. The peak
     /// alone is not enough, because a quieter time can be worse, as with passive health checks, which need requests.
     pub(super) fn try_peaks(&mut self) -> Result<(), E> {

@@ -56,7 +56,7 @@ pub enum Distrust {
     OverloadedBaseline,
     /// The limits hold with the assumed backlog, but not [without it](Point::without_backlog).
     AssumedBacklog,
-    /// A limit is on a percentile for which the runs have too few requests.
+    /// The runs have too few requests for a limit.
     FewRequests {
         /// Whether each run replays the same requests of a log, so that more runs add none.
         is_log: bool,
@@ -269,18 +269,18 @@ impl Point {
         indices.copied().filter(is_unnamed).min()
     }
 
-    /// Returns [`Distrust::FewRequests`] if `check` is on a percentile of too few requests to meet any limit.
+    /// Returns [`Distrust::FewRequests`] if `check` has too few requests to meet a limit on a percentile, or on the errors of a
+    /// class, whose outages would then go unnoticed.
     pub(super) fn find_too_few_requests(&self, check: &Check) -> Option<Distrust> {
         let metric = check.judged_metric().or_else(|| check.limit.metric())?;
-        let class = check
-            .limit
-            .measured_in(&self.scenario)
-            .and_then(SloLimit::class);
+        let measured = check.limit.measured_in(&self.scenario);
+        let class = measured.and_then(SloLimit::class);
         let are_too_few = if check.span == Span::Afterward && class.is_some() {
+            let budget = measured?.budget().filter(|budget| *budget > 0.0)?;
             let incidents = self.run_metrics().filter_map(|run| run.incident.as_ref());
             let totals = incidents.filter_map(|incident| incident.afterward.select(class));
             let requests = totals.map(|totals| totals.with_latency).sum();
-            self.leave_fewer_beyond(requests, metric.id.quantile()?, MIN_REQUESTS_BEYOND_LIMIT)
+            self.leave_fewer_beyond(requests, 1.0 - budget, MIN_REQUESTS_BEYOND_LIMIT)
         } else {
             self.has_fewer_beyond(metric.into(), MIN_REQUESTS_BEYOND_LIMIT)
         };

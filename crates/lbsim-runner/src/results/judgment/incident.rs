@@ -10,7 +10,7 @@ use sim_core::metrics::{Metric, MetricId};
 use sim_core::model::slo_limit::SloLimit;
 
 use super::bounds::{MAX_UNCLEAR_ERROR_FACTOR, ends};
-use super::{Check, Evidence, Finding, Miss, Span};
+use super::{Check, Doubt, Evidence, Finding, Miss, Span};
 use crate::results::censor::{Censor, NoResponse, Reading};
 use crate::results::slo::{Limit, SloVerdict, majority_limit};
 use crate::results::{Cell, Point};
@@ -72,6 +72,10 @@ impl Point {
                 }
                 _ => {}
             }
+        }
+
+        if measured.class().is_some() && value.is_none() && check.finding == Finding::Met {
+            check.finding = Finding::Unclear(Doubt::NoValue);
         }
 
         let mut incidents = runs.iter().filter_map(|run| run.incident.as_deref());
