@@ -7,7 +7,7 @@ use sim_core::util::format::pluralize;
 use sim_core::util::time::Nanos;
 
 use super::backends::SeveralBackends;
-use super::fleet::{FleetMeter, LoggedFleet, Speeds};
+use super::fleet::{FleetMeter, LightRequests, LoggedFleet, Speeds};
 use super::log::{Layout, LogFormat};
 use super::order::Scan;
 use super::pass::{Batch, Pass};
@@ -148,8 +148,12 @@ impl Summary {
         (errors + other_errors).min(requests) as f64 / requests.max(1) as f64
     }
 
-    /// Summarizes the window of `file`. Parses the requests only if its `scan` has not kept them.
-    pub(crate) fn measure(file: &TraceFile, scan: &Scan) -> Result<Self, UserError> {
+    /// Summarizes the window of `file`, and selects its requests that need no worker. Parses the requests only if its `scan`
+    /// has not kept them.
+    pub(crate) fn measure(
+        file: &TraceFile,
+        scan: &Scan,
+    ) -> Result<(Self, LightRequests), UserError> {
         let config = &file.config;
         let log = &*scan.log;
         let mut pass = Pass::new(file, scan)?;
@@ -187,7 +191,7 @@ impl Summary {
         let backend_place = log.backend_place.as_ref();
         let several_backends = backend_place.and_then(|place| scan.backends.find_several(place));
 
-        Ok(Self {
+        let summary = Self {
             file: config.file.clone(),
             layout: log.layout(),
             series: None,
@@ -208,7 +212,8 @@ impl Summary {
             skipped: skipped.clone(),
             long_responses,
             several_backends,
-        })
+        };
+        Ok((summary, meter.pools.free))
     }
 
     /// Returns `config` with what the file has: its keys, its service times, its workers, its busy times and

@@ -35,6 +35,17 @@ impl WorkFormat {
         sample_ns(bits)
     }
 
+    /// Returns the service time of an attempt that carries `work`, if it [needs no worker](Work::traced).
+    #[inline]
+    pub(crate) const fn find_work_without_worker(self, work: Work) -> Option<Work> {
+        // The work of a bad request has this bit too, but also all bits above it.
+        if matches!(self, Self::Traced) && work.0 / NO_WORKER == 1 {
+            Some(Work(work.0 - NO_WORKER))
+        } else {
+            None
+        }
+    }
+
     /// Returns the service time or the random bits of a `request` that has a [class](Work::with_class).
     pub(crate) const fn remove_class(self, request: Work) -> Work {
         match self {
@@ -58,7 +69,10 @@ impl WorkFormat {
 
 const LOWER_HALF: u64 = u32::MAX as u64;
 
-/// The bits below the class of a request, if the classes have paths. They hold a service time of two years.
+/// The bit of a traced request that needs no worker. The bits below it hold a service time of a year.
+const NO_WORKER: u64 = 1 << (CLASS_SHIFT - 1);
+
+/// The bits below the class of a request, if the classes have paths.
 const CLASS_SHIFT: u32 = 56;
 const BELOW_CLASS: u64 = (1 << CLASS_SHIFT) - 1;
 
@@ -83,6 +97,11 @@ impl Work {
     /// Creates the work of a request that takes `service_ns` at speed 1.
     pub(crate) const fn from_service_ns(service_ns: Nanos) -> Self {
         Self(service_ns)
+    }
+
+    /// Creates the work of a traced request that takes `service_ns` at speed 1.
+    pub(crate) fn traced(service_ns: Nanos, needs_no_worker: bool) -> Self {
+        Self(service_ns.min(NO_WORKER - 1) + NO_WORKER * u64::from(needs_no_worker))
     }
 
     /// Returns this service time, extended by `extra_ns`.
@@ -141,6 +160,17 @@ mod tests {
         assert_ne!(retry, keyed);
         assert_ne!(WorkFormat::Random.redraw(RANDOM, 1), RANDOM);
         assert_eq!(WorkFormat::Traced.redraw(RANDOM, 1), RANDOM);
+    }
+
+    #[test]
+    fn only_a_traced_request_can_need_no_worker() {
+        let free = Work::traced(7, true);
+        let find = |work| WorkFormat::Traced.find_work_without_worker(work);
+        let sent = WorkFormat::Traced.remove_class(free.with_class(3));
+        assert_eq!(find(sent.extended_by(1)), Some(Work::from_service_ns(8)));
+        assert_eq!(find(Work::traced(Nanos::MAX, false)), None);
+        assert_eq!(find(Work::bad_request(0)), None);
+        assert_eq!(WorkFormat::Random.find_work_without_worker(free), None);
     }
 
     #[test]

@@ -270,8 +270,7 @@ impl TraceSource for SyntheticTrace {
             at_ns: self.requests * 25 * MILLISECOND,
             service_ns: Some(self.requests * 37 % 90 * MILLISECOND),
             key: Some(self.requests % 7),
-            class: None,
-            turn: None,
+            ..TraceRecord::default()
         }))
     }
 }

@@ -51,11 +51,10 @@ impl TraceSource for Schedule {
         self.at_s += self.exponential(1.0 / self.rate_per_s);
         let service_us = (self.exponential(self.service_ms) * 1e3).max(1.0) as u64;
         let record = TraceRecord {
-            class: None,
             at_ns: (self.at_s * 1e6) as u64 * MICROSECOND,
             service_ns: Some(service_us * MICROSECOND),
-            key: None,
             turn: Some(self.count),
+            ..TraceRecord::default()
         };
         self.count += 1;
         Ok((record.at_ns < self.end_ns).then_some(record))

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use sim_core::util::time::{MILLISECOND, Nanos};
 
+use super::light::LightRequests;
 use crate::request::{Request, ServerId};
 
 /// A request can seem to end this long before it starts, because most logs have whole milliseconds.
@@ -50,16 +51,19 @@ impl Queue {
 pub struct Pools {
     /// The workers per server, or `None` if no request waits.
     workers: Option<u32>,
+    /// The requests that need no worker.
+    pub free: LightRequests,
     queues: BTreeMap<ServerId, Queue>,
     /// The successful requests that would end before they start, and so contradict `workers`.
     pub early_requests: u64,
 }
 
 impl Pools {
-    /// Creates idle pools with that many `workers` each. With `None`, no request waits.
-    pub const fn new(workers: Option<u32>) -> Self {
+    /// Creates idle pools with that many `workers` each. With `None`, no request waits. Nor do those that are `free`.
+    pub const fn new(workers: Option<u32>, free: LightRequests) -> Self {
         Self {
             workers,
+            free,
             queues: BTreeMap::new(),
             early_requests: 0,
         }
@@ -70,16 +74,31 @@ impl Pools {
         self.workers.is_some() && request.server.is_some()
     }
 
+    /// Makes all pools idle.
+    pub fn clear(&mut self) {
+        self.queues.clear();
+    }
+
+    /// Adds the next `request` in order of arrival, and returns how long it waits for a worker.
+    pub fn join(&mut self, request: &Request) -> Nanos {
+        let (Some(workers), Some(server)) = (self.workers, request.server) else {
+            return 0;
+        };
+        if self.free.contains(request) {
+            return 0;
+        }
+
+        let workers = workers as usize;
+        let queue = self.queues.entry(server).or_default();
+        let wait_ns = queue.waits_ns(request).nth(workers - 1).unwrap_or(0);
+        queue.add(request, workers);
+        wait_ns
+    }
+
     /// Adds the next `request` in order of arrival, and returns its logged time without its wait for a
     /// worker. That is at least 1 ns, because a time below the log's resolution is logged as 0.
     pub fn serve(&mut self, request: &Request) -> Nanos {
-        let mut wait_ns = 0;
-        if let (Some(workers), Some(server)) = (self.workers, request.server) {
-            let workers = workers as usize;
-            let queue = self.queues.entry(server).or_default();
-            wait_ns = queue.waits_ns(request).nth(workers - 1).unwrap_or(0);
-            queue.add(request, workers);
-        }
+        let wait_ns = self.join(request);
         if request.has_service_time && ends_before_start(request, wait_ns) {
             self.early_requests += 1;
         }

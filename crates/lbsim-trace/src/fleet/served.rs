@@ -1,13 +1,9 @@
 //! The successful requests of a log, each with the time in which it held a worker.
 
-use std::collections::BTreeMap;
-
 use sim_core::util::time::Nanos;
 
+use super::routes::Routes;
 use crate::request::Request;
-
-/// A route with fewer requests is too rare for a test, because their mean is not normally distributed.
-pub const MIN_ROUTE_REQUESTS: usize = 100;
 
 /// A successful request without its wait for a worker.
 #[derive(Clone, Copy)]
@@ -32,22 +28,16 @@ impl<'r> Served<'r> {
     }
 }
 
-/// Returns the `requests` of each route, in their order. Rare paths that differ only in their last segment are one route,
-/// because that segment is usually a name, as in `/product/red-shoes`.
+/// Returns the `requests` of each route, in their order.
 pub fn split_by_route<'r>(requests: &[Served<'r>]) -> Vec<Vec<Served<'r>>> {
-    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+    let routes = Routes::new(requests.iter().map(|request| request.logged));
+    let mut by_route = vec![Vec::new(); routes.count()];
     for request in requests {
-        *counts.entry(request.logged.route).or_default() += 1;
+        if let Some(route) = routes.find(request.logged) {
+            by_route[route].push(*request);
+        }
     }
-
-    let mut routes: BTreeMap<(bool, u32), Vec<Served<'r>>> = BTreeMap::new();
-    for request in requests {
-        let route = request.logged.route;
-        let is_rare = counts[&route] < MIN_ROUTE_REQUESTS;
-        let key = if is_rare { route >> u16::BITS } else { route };
-        routes.entry((is_rare, key)).or_default().push(*request);
-    }
-    routes.into_values().collect()
+    by_route
 }
 
 /// The sums from which the mean of some values and its error follow.

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sim_core::util::time::Nanos;
 
-use super::served::{MIN_ROUTE_REQUESTS, Sample, Served};
+use super::routes::MIN_ROUTE_REQUESTS;
+use super::served::{Sample, Served};
 use crate::request::ServerId;
 
 /// The largest slowdown that is harmless. Real pools of workers that shared nothing had at most 6%, and

@@ -106,6 +106,45 @@ fn the_waits_in_a_pool_are_removed_exactly_whether_the_log_is_streamed_or_not() 
     }
 }
 
+/// A fifth of the requests take 2 ms without a worker. Another short route does need one.
+#[test]
+fn only_light_requests_that_overtake_a_full_pool_need_no_worker() {
+    let lines = simulate(2_000, 4, |number, line| {
+        if number % 50 < 2 {
+            line.service = 2;
+        }
+    });
+    for cached_path in ["/session", "/work"] {
+        let mut text = "start_ms,latency_ms,server,path\n".to_owned();
+        for (number, line) in lines.iter().enumerate() {
+            let Line {
+                at, took, server, ..
+            } = line;
+            let path = if number % 50 < 2 { "/ping" } else { "/work" };
+            writeln!(text, "{at},{took},s{server},{path}").expect("memory");
+            if number % 4 == 0 {
+                writeln!(text, "{at},2,s{},{cached_path}", number / 4 % 2).expect("memory");
+            }
+        }
+
+        let file = write_temporary_file(text.as_bytes());
+        let traces = Traces::new(open);
+        let config = TraceConfig::default();
+        let summary = traces.summarize(file.path(), &config).expect("valid");
+        assert_eq!(summary.fleet.workers, Some(4), "{cached_path}");
+
+        let mut trace = traces
+            .open(file.path(), &summary.complete(&config))
+            .expect("valid");
+        let records = std::iter::from_fn(|| trace.next().expect("valid"));
+        let free = records.filter(|record| record.needs_no_worker).count();
+        // Within one route, a short request that has not waited looks like a cached one.
+        let max_free = if cached_path == "/work" { 560 } else { 500 };
+        assert!((500..=max_free).contains(&free), "{cached_path}: {free}");
+        assert!((summary.fleet.free_share - free as f64 / 2_500.0).abs() < 1e-9);
+    }
+}
+
 #[test]
 fn a_request_without_a_connection_holds_no_worker() {
     let lines = simulate(2_000, 4, |_, _| {});

@@ -82,11 +82,8 @@ impl TraceSource for SeriesArrivals {
 
         let offset_ns = self.curve.find_time_ns(self.count, &mut self.step);
         Ok(Some(TraceRecord {
-            class: None,
             at_ns: self.start_ns.saturating_add(offset_ns),
-            service_ns: None,
-            key: None,
-            turn: None,
+            ..TraceRecord::default()
         }))
     }
 }
