@@ -37,12 +37,12 @@ fn check_stated_workers(notes: &mut Notes, point: &Point, log: &Summary) {
     }
 }
 
-/// Says if the fleet gets more traffic than in the log. The lack of a contended route does not replace this note: a real
+/// Says if the fleet gets more traffic than in the log. The lack of a slowdown does not replace this note: a real
 /// database that was 75% busy caused no slowdown in its log.
 fn check_traffic(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Summary) {
     let file = style::name(&log.file);
     if point.has_more_traffic_than_log()
-        && log.fleet.contended_route.is_none()
+        && log.fleet.find_slowdown().is_none()
         && log.is_log()
         && let Some(peak) = log.peaks.find_until(Nanos::MAX)
     {

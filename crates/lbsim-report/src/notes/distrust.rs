@@ -110,7 +110,9 @@ pub(super) fn describe(distrust: Distrust, point: &Point, inputs: &Inputs) -> Te
         Distrust::DiffersFromLog(comparison) => {
             of_log(&|log| describe_difference(&comparison, log))
         }
-        Distrust::SharedBottleneck(..) => of_log(&|log| describe_slowdown(point, log)),
+        Distrust::SharedBottleneck(_) => {
+            of_log(&|log| describe_slowdown(point, log).unwrap_or_default())
+        }
         Distrust::Omitted(Overload::Cores) => text!(
             "A load balancer needs 80% of its cores or more, so the real latency and errors are higher. Raise \
              `--balancers` or `balancers.cpu.cores`."

@@ -2,7 +2,7 @@
 //!
 //! No rule says that a forecast is right, because a replay with ample workers always reproduces its log.
 
-use lbsim_trace::{LoggedFleet, LoggedLatency, MAX_SLOWDOWN, Summary};
+use lbsim_trace::{LoggedFleet, LoggedLatency, Summary};
 use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
 use sim_core::util::time::{MILLISECOND, Nanos};
@@ -24,7 +24,7 @@ pub(super) const NEGLIGIBLE_WAIT_SHARE: f64 = 0.03;
 /// Returns the workers per server that `fleet` has measurably had: its pool, or else the fewest that it supports. Queueing
 /// in the logged times inflates the latter, so they count only without a slowdown.
 pub(crate) fn find_measured_workers(fleet: &LoggedFleet) -> Option<u32> {
-    let is_free_of_queueing = fleet.slowdown.is_some_and(|it| it <= MAX_SLOWDOWN);
+    let is_free_of_queueing = fleet.slowdown.is_some() && fleet.find_slowdown().is_none();
     let fewest = fleet.fewest_workers.filter(|_| is_free_of_queueing);
     fleet.workers.or(fewest)
 }

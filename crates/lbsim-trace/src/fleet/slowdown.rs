@@ -1,45 +1,71 @@
-//! Measures whether the service times of a log are longer while more requests are in service.
+//! Measures whether the service times of a log are longer after many requests have started.
 //!
 //! A replay assumes that they are not. If they are, they either still include queueing, or the requests
-//! compete for something that lbsim does not simulate, such as a database.
+//! compete for something that lbsim does not simulate, such as a database. The requests in service would be
+//! the wrong measure, because a stall raises their number too.
 
 use std::collections::BTreeMap;
+use std::slice;
 
 use serde::{Deserialize, Serialize};
-use sim_core::util::time::Nanos;
 
+use super::LoggedFleet;
 use super::routes::MIN_ROUTE_REQUESTS;
 use super::served::{Sample, Served};
 use crate::request::ServerId;
 
-/// The largest slowdown that is harmless. Real pools of workers that shared nothing had at most 6%, and
-/// CPU-bound servers had over 30%.
-pub const MAX_SLOWDOWN: f64 = 0.1;
+/// The largest slowdown that is harmless. It was chosen on the recorded logs, in which a fleet that shared nothing had at
+/// most 4.5%, and one with a shared database 6.5%.
+const MAX_SLOWDOWN: f64 = 0.05;
 
 /// The slowdown of a fleet counts only above this many standard errors. Otherwise, a short log would
 /// often show a slowdown by chance.
-const FLEET_STANDARD_ERRORS: f64 = 2.0;
+const FLEET_STANDARD_ERRORS: f64 = 3.0;
 
-/// The same for a route. With two standard errors, most healthy logs with 50 routes would show a slowdown.
+/// The same for a route. It is higher, because a log has many routes.
 const ROUTE_STANDARD_ERRORS: f64 = 4.0;
 
-/// A service time counts as at most this multiple of the p99. Otherwise, a single export or long poll would
-/// outweigh thousands of requests, and hide their slowdown.
-const MAX_MULTIPLE_OF_P99: u64 = 2;
+/// A request meets those that have started within this many mean service times before it.
+const RECENT_SERVICE_TIMES: f64 = 2.0;
 
-/// A route whose requests take longer while more of them are in service. Its path is not kept, because output never
+/// A time counts as at most this multiple of the p90. Otherwise, a single stall or export would outweigh thousands of requests.
+const MAX_MULTIPLE_OF_P90: f64 = 2.0;
+
+/// The finding that service times depend on the load.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Slowdown {
+    /// By which fraction the requests take longer, such as 0.37.
+    pub fraction: f64,
+    /// See [`ContendedRoute::line`]. `None` if the whole fleet slows down more than any route.
+    pub route_line: Option<u32>,
+}
+
+/// A route whose requests take longer after many of them have started. Its path is not kept, because output never
 /// quotes a log.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ContendedRoute {
     /// The first line with a successful request of the route, counted from 1.
     pub line: u32,
-    /// By which fraction the requests take longer. It is above [`MAX_SLOWDOWN`].
+    /// By which fraction the requests take longer, which is not harmless.
     pub slowdown: f64,
 }
 
-/// Returns the slowdown of all `requests` together, which are in order of their start.
-pub fn measure_fleet(requests: &[Served<'_>]) -> f64 {
-    measure(requests, FLEET_STANDARD_ERRORS)
+impl LoggedFleet {
+    /// Returns the slowdown of the fleet or of its contended route, whichever is higher, unless both are harmless.
+    pub fn find_slowdown(&self) -> Option<Slowdown> {
+        let of_fleet = self.slowdown?;
+        let route = self.contended_route.filter(|it| it.slowdown >= of_fleet);
+        let slowdown = Slowdown {
+            fraction: route.map_or(of_fleet, |route| route.slowdown),
+            route_line: route.map(|route| route.line),
+        };
+        (slowdown.fraction > MAX_SLOWDOWN).then_some(slowdown)
+    }
+}
+
+/// Returns the slowdown of the requests of all `routes` together.
+pub fn measure_fleet(routes: &[Vec<Served<'_>>]) -> f64 {
+    measure(routes, FLEET_STANDARD_ERRORS)
 }
 
 /// Returns the one of `routes` with the highest slowdown, unless that is harmless. In the slowdown of the fleet, the
@@ -49,81 +75,102 @@ pub fn find_contended_route(routes: &[Vec<Served<'_>>]) -> Option<ContendedRoute
         .iter()
         .filter(|route| route.len() >= MIN_ROUTE_REQUESTS);
     let (slowdown, route) = tested
-        .map(|route| (measure(route, ROUTE_STANDARD_ERRORS), route))
+        .map(|route| {
+            (
+                measure(slice::from_ref(route), ROUTE_STANDARD_ERRORS),
+                route,
+            )
+        })
         .max_by(|a, b| a.0.total_cmp(&b.0))?;
     let line = route.iter().map(|request| request.logged.line).min()?;
     (slowdown > MAX_SLOWDOWN).then_some(ContendedRoute { line, slowdown })
 }
 
-/// Returns by which fraction `requests` take longer if they start while more of them are in service than on average.
-/// Returns 0 unless they take longer by this many `standard_errors`.
-///
-/// Each time counts relative to the mean of its server, so that a slow server is no slowdown.
-fn measure(requests: &[Served<'_>], standard_errors: f64) -> f64 {
-    let Some(p99_ns) = find_p99_ns(requests.iter().map(|request| request.service_ns).collect())
-    else {
-        return 0.0;
-    };
-    let cap = |request: &Served<'_>| {
-        request
-            .service_ns
-            .min(p99_ns.saturating_mul(MAX_MULTIPLE_OF_P99)) as f64
-    };
+/// A request whose service time is a multiple of what is usual for it.
+struct RelativeTime {
+    start_ns: i64,
+    server: Option<ServerId>,
+    multiple: f64,
+}
 
-    let mut by_server: BTreeMap<Option<ServerId>, Sample> = BTreeMap::new();
-    for request in requests {
-        by_server
-            .entry(request.logged.server)
-            .or_default()
-            .add(cap(request));
+/// Returns by which fraction the requests of `routes` take longer if more of them than on average have just started.
+/// Returns 0 unless they take longer by this many `standard_errors`.
+fn measure(routes: &[Vec<Served<'_>>], standard_errors: f64) -> f64 {
+    if routes.is_empty() {
+        return 0.0;
     }
-    let busy_counts = count_busy(requests);
-    let busy_sum: f64 = busy_counts.iter().copied().map(f64::from).sum();
-    let mean_busy = busy_sum / busy_counts.len() as f64;
+    let mean_ns = find_mean_ns(routes.iter().flatten());
+    let times = list_relative_times(routes, mean_ns);
+    let counts = count_recent_starts(&times, (RECENT_SERVICE_TIMES * mean_ns) as i64);
+    let mean_count = counts.iter().copied().map(f64::from).sum::<f64>() / counts.len() as f64;
 
     let mut busier = Sample::default();
     let mut quieter = Sample::default();
-    for (request, busy) in requests.iter().zip(busy_counts) {
-        let relative_time = cap(request) / by_server[&request.logged.server].mean();
-        if f64::from(busy) > mean_busy {
-            busier.add(relative_time);
+    for (time, count) in times.iter().zip(counts) {
+        if f64::from(count) > mean_count {
+            busier.add(time.multiple);
         } else {
-            quieter.add(relative_time);
+            quieter.add(time.multiple);
         }
     }
-    busier
-        .find_clear_difference(&quieter, standard_errors)
-        .max(0.0)
-        / quieter.mean()
+    let difference = busier.find_clear_difference(&quieter, standard_errors);
+    difference.max(0.0) / quieter.mean()
 }
 
-/// Returns how many other `requests` are in service when each of them starts.
+fn find_mean_ns<'r>(requests: impl IntoIterator<Item = &'r Served<'r>>) -> f64 {
+    let mut times_ns = Sample::default();
+    for request in requests {
+        times_ns.add(request.service_ns as f64);
+    }
+    times_ns.mean()
+}
+
+/// Lists the requests of `routes` in order of their start. Each time counts relative to its route, and then to its server, so that
+/// neither a burst of a slow route nor a slow server is a slowdown. A path that occurs once has only `mean_ns` to compare with.
+fn list_relative_times(routes: &[Vec<Served<'_>>], mean_ns: f64) -> Vec<RelativeTime> {
+    let mut times = Vec::new();
+    for route in routes {
+        let usual_ns = if route.len() > 1 {
+            find_mean_ns(route)
+        } else {
+            mean_ns
+        };
+        times.extend(route.iter().map(|request| RelativeTime {
+            start_ns: request.start_ns,
+            server: request.logged.server,
+            multiple: request.service_ns as f64 / usual_ns,
+        }));
+    }
+    times.sort_by_key(|time| time.start_ns);
+
+    let mut multiples: Vec<f64> = times.iter().map(|time| time.multiple).collect();
+    let (_, &mut p90, _) = multiples.select_nth_unstable_by(times.len() * 9 / 10, f64::total_cmp);
+    let mut by_server: BTreeMap<Option<ServerId>, Sample> = BTreeMap::new();
+    for time in &mut times {
+        time.multiple = time.multiple.min(MAX_MULTIPLE_OF_P90 * p90);
+        by_server.entry(time.server).or_default().add(time.multiple);
+    }
+    for time in &mut times {
+        time.multiple /= by_server[&time.server].mean();
+    }
+    times
+}
+
+/// Returns for each of `times` how many others have started within `period_ns` before it.
 ///
 /// Requests with the same start do not count each other. Their order in the log is that of their ends, so
 /// the longer request would always seem to meet a busier fleet.
-fn count_busy(requests: &[Served<'_>]) -> Vec<u32> {
-    let end_ns =
-        |request: &Served<'_>| request.start_ns.saturating_add_unsigned(request.service_ns);
-    let mut ends_ns: Vec<i64> = requests.iter().map(end_ns).collect();
-    ends_ns.sort_unstable();
-
-    let mut counts = Vec::with_capacity(requests.len());
-    let mut ended = 0;
-    for equal in requests.chunk_by(|a, b| a.start_ns == b.start_ns) {
-        ended += ends_ns[ended..]
-            .iter()
-            .take_while(|ns| **ns <= equal[0].start_ns)
-            .count();
+fn count_recent_starts(times: &[RelativeTime], period_ns: i64) -> Vec<u32> {
+    let mut counts = Vec::with_capacity(times.len());
+    let mut oldest = 0;
+    for equal in times.chunk_by(|a, b| a.start_ns == b.start_ns) {
+        while times[oldest].start_ns < equal[0].start_ns.saturating_sub(period_ns) {
+            oldest += 1;
+        }
         let started = counts.len();
-        counts.resize(started + equal.len(), started.saturating_sub(ended) as u32);
+        counts.resize(started + equal.len(), (started - oldest) as u32);
     }
     counts
-}
-
-/// Returns the 99th percentile of `times_ns`, or `None` if there are no times.
-fn find_p99_ns(mut times_ns: Vec<Nanos>) -> Option<Nanos> {
-    let index = times_ns.len().checked_sub(1 + times_ns.len() / 100)?;
-    Some(*times_ns.select_nth_unstable(index).1)
 }
 
 #[cfg(test)]

@@ -94,7 +94,7 @@ fn the_waits_in_a_pool_are_removed_exactly_whether_the_log_is_streamed_or_not() 
         let (fleet, service_times) = replay_with(&lines, TraceWorkers::Detected);
         assert!(lines.iter().map(|line| line.service).eq(service_times));
         assert_eq!((fleet.servers, fleet.workers), (Some(2), Some(4)));
-        assert!(fleet.slowdown < Some(0.1), "{fleet:?}");
+        assert_eq!(fleet.find_slowdown(), None);
 
         let mut latencies_ns: Vec<Nanos> = lines.iter().map(|l| l.took * MILLISECOND).collect();
         latencies_ns.sort_unstable();
@@ -169,7 +169,7 @@ fn stated_workers_replace_the_found_ones() {
     assert!(lines.iter().map(|line| line.took).eq(service_times));
     assert_eq!(fleet.workers, None);
     assert!(
-        fleet.slowdown > Some(0.3),
+        fleet.find_slowdown().is_some(),
         "the queueing remains: {fleet:?}"
     );
 
@@ -293,34 +293,61 @@ fn a_window_has_its_own_fleet() {
 }
 
 #[test]
-fn a_slow_period_is_a_slowdown_but_no_queue_even_late_in_a_stream() {
-    let lines = simulate(2 * MAX_KEPT, AMPLE, |number, line| {
-        line.service *= if number >= 3 * MAX_KEPT as u64 / 2 {
-            2
-        } else {
-            1
-        };
-    });
-    assert_eq!(measure(&lines[..MAX_KEPT]).slowdown, Some(0.0));
-    assert_eq!(measure(&lines[MAX_KEPT..]).workers, None);
+fn a_slow_period_or_a_stall_is_neither_a_queue_nor_a_slowdown() {
+    let changes: [fn(u64, &mut Line); 2] = [
+        |number, line| line.service *= 1 + number / 3_000,
+        |_, line| line.service += 1_000_u64.saturating_sub(line.at % 20_000),
+    ];
+    for change in changes {
+        let fleet = measure(&simulate(4_000, AMPLE, change));
+        assert_eq!((fleet.workers, fleet.find_slowdown()), (None, None));
+    }
+}
 
-    // The busy workers show the slow half in most cases, so the slowdown is a little below 100%.
-    let slowdown = measure(&lines).slowdown.expect("milliseconds");
-    assert!((0.6..1.0).contains(&slowdown), "{slowdown}");
+/// Returns the log of servers with ample workers, whose requests from the number `first` on share a pool that is 90% busy.
+fn simulate_shared_pool(count: usize, first: usize) -> Vec<Line> {
+    let mut lines = simulate(count, AMPLE, |_, _| {});
+    let mut free_at = [0; 8];
+    for line in &mut lines[first..] {
+        let slot = free_at.iter_mut().min().expect("a slot");
+        *slot = line.at.max(*slot) + line.service;
+        line.took = *slot - line.at;
+    }
+    lines
+}
+
+#[test]
+fn a_shared_pool_is_a_slowdown_even_late_in_a_stream() {
+    let lines = simulate_shared_pool(2 * MAX_KEPT, MAX_KEPT);
+    assert_eq!(measure(&lines[..MAX_KEPT]).find_slowdown(), None);
+    assert!(measure(&lines).find_slowdown().is_some());
+}
+
+#[test]
+fn a_shared_pool_is_a_slowdown_however_many_paths_it_serves() {
+    for paths in [1, 60, u64::MAX] {
+        let mut text = "start_ms,latency_ms,path\n".to_owned();
+        for Line { at, took, .. } in simulate_shared_pool(4_000, 0) {
+            let digits = (rng::mix(at) % paths).to_string();
+            let name: String = digits.bytes().map(|digit| char::from(digit + 49)).collect();
+            writeln!(text, "{at},{took},/{name}/list").expect("memory");
+        }
+        let (summary, _) = replay(&text, &TraceConfig::default()).expect("valid");
+        assert!(summary.fleet.find_slowdown().is_some(), "{paths}");
+    }
 }
 
 #[test]
 fn a_few_very_long_requests_do_not_hide_a_slowdown() {
-    let mut lines = simulate(4_000, AMPLE, |number, line| {
-        line.service *= 1 + number / 2_000;
-    });
-    let expected = measure(&lines).slowdown.expect("milliseconds");
-    assert!(expected > 0.6, "{expected}");
+    let mut lines = simulate_shared_pool(4_000, 0);
+    let find = |lines: &[Line]| replay_with(lines, TraceWorkers::Off).0.slowdown;
+    let expected = find(&lines).expect("milliseconds");
+    assert!(expected > 0.1, "{expected}");
 
     for number in [500, 501, 1_500] {
         lines[number].took = 60_000;
     }
-    let slowdown = measure(&lines).slowdown.expect("milliseconds");
+    let slowdown = find(&lines).expect("milliseconds");
     assert!(
         (slowdown / expected - 1.0).abs() < 0.25,
         "{slowdown} {expected}"
@@ -373,7 +400,7 @@ fn short_requests_with_equal_timestamps_are_neither_a_queue_nor_a_slowdown() {
     lines.sort_by_key(|line| line.at + line.took);
     let fleet = measure(&lines);
     assert_eq!(fleet.workers, None);
-    assert!(fleet.slowdown < Some(0.1), "{fleet:?}");
+    assert_eq!(fleet.find_slowdown(), None);
 }
 
 #[test]

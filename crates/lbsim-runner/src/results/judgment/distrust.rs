@@ -1,6 +1,6 @@
 //! The reasons not to rely on a point's results. A point with such a reason meets neither its SLO nor its `[expect]`.
 
-use lbsim_trace::{ContendedRoute, Summary};
+use lbsim_trace::Summary;
 use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
 use sim_core::model::failure::RequestOutcome;
@@ -42,9 +42,9 @@ pub enum Distrust {
     UnconfirmedWorkers,
     /// See [`Point::difference_from_log`].
     DiffersFromLog(Comparison),
-    /// The requests of a route of the log slow each other down, but a replay keeps their logged times. With more traffic,
+    /// The requests of the log [slow each other down](lbsim_trace::LoggedFleet::find_slowdown), but a replay keeps their logged times. With more traffic,
     /// their true times can be many times longer. Without a known pool, they may include queueing, which then counts twice.
-    SharedBottleneck(ContendedRoute, Bias),
+    SharedBottleneck(Bias),
     /// See [`Point::find_omitted_overload`].
     Omitted(Overload),
     /// In some run, lbsim has chosen only servers without requests for the fault at this index.
@@ -85,7 +85,7 @@ impl Distrust {
             | Self::TooFewWorkers
             | Self::AssumedWorkers(_) => Bias::Either,
             Self::DiffersFromLog(comparison) if comparison.is_too_slow() => Bias::Either,
-            Self::SharedBottleneck(_, bias) => bias,
+            Self::SharedBottleneck(bias) => bias,
             Self::StreamedResponses
             | Self::ErrorEvents
             | Self::UnconfirmedWorkers
@@ -111,7 +111,7 @@ impl Distrust {
             Self::AssumedWorkers(_) => "assumed workers",
             Self::UnconfirmedWorkers => "more workers than the log",
             Self::DiffersFromLog(_) => "replay differs from log",
-            Self::SharedBottleneck(..) => "shared bottleneck",
+            Self::SharedBottleneck(_) => "shared bottleneck",
             Self::Omitted(Overload::Cores) => "busy load balancer",
             Self::Omitted(Overload::ListenQueue) => "full listen queue",
             Self::Omitted(Overload::SlowStart) => "slow start of maxconn",
@@ -192,7 +192,7 @@ impl Point {
     }
 
     /// Returns [`Distrust::SharedBottleneck`], if the log shows one that can make the results wrong.
-    pub fn find_shared_bottleneck(&self) -> Option<Distrust> {
+    fn find_shared_bottleneck(&self) -> Option<Distrust> {
         let fleet = self.study.trace_summary.as_ref()?.fleet;
         let bias = match (self.has_more_traffic_than_log(), fleet.workers) {
             (true, Some(_)) => Bias::TooGood,
@@ -200,7 +200,9 @@ impl Point {
             (false, None) => Bias::TooBad,
             (false, Some(_)) => return None,
         };
-        Some(Distrust::SharedBottleneck(fleet.contended_route?, bias))
+        fleet
+            .find_slowdown()
+            .map(|_| Distrust::SharedBottleneck(bias))
     }
 
     /// Returns the overload that the results omit, if there is one.
