@@ -62,6 +62,8 @@ pub struct Document {
     /// The factor of an option such as `--rate 2x`, or `None` without one. The rates in the document are
     /// not multiplied by the factor yet.
     pub traffic_factor: Option<f64>,
+    /// Whether `traffic_factor` speeds up a log, as in the saved results of 0.1.0 and 0.2.0, instead of copying its requests.
+    pub is_factor_speed: bool,
     /// All keys. The value of `policy` follows from `policies`.
     root: TomlNode,
     policies: PolicyTables,
@@ -333,6 +335,7 @@ impl From<Value> for Document {
         let mut document = Self {
             errors: Vec::new(),
             traffic_factor: None,
+            is_factor_speed: false,
             policies: PolicyTables::read(&table),
             root: table.into(),
             policy_errors: Vec::new(),

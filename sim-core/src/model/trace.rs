@@ -43,7 +43,9 @@ settings! {
             }), "the whole trace";
         /// Restart from the beginning when the trace or window ends.
         "loop" => repeat: bool = false, WithRangeText("true or false", Flag);
-        /// Factor by which the arrival rate is multiplied. A log is replayed that much faster, whereas a series keeps its times.
+        /// The key `copies`.
+        ..copies: Copies = Copies::default();
+        /// Speed of the replay of a log, which shortens its peaks too. A series keeps its times, and has its rates multiplied.
         "scale_rate" => scale_rate: f64 = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
         /// Factor by which recorded service times are multiplied.
         "scale_service_time" => scale_service_time: f64 = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
@@ -148,6 +150,38 @@ impl serde::Serialize for StatedLayout {
             &self.class_paths,
         )
             .serialize(serializer)
+    }
+}
+
+/// How many times each request of a trace is replayed, on average.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Copies(pub f64);
+
+impl Default for Copies {
+    fn default() -> Self {
+        Self(1.0)
+    }
+}
+
+impl Settings for Copies {
+    fn keys(&mut self, keys: &mut KeyVisitor<'_, '_, '_>) {
+        let Self(copies) = self;
+        rows! {
+            keys;
+            /// Number of times that each request is replayed, on average. The times of the trace stay. Below 1, some requests
+            /// are dropped. `--rate 2x` sets it.
+            "copies" => copies = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
+        }
+    }
+}
+
+/// As with [`StatedLayout`], the default adds nothing to the hash of the settings.
+impl serde::Serialize for Copies {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if *self == Self::default() {
+            return serializer.serialize_unit();
+        }
+        (u8::MAX, self.0).serialize(serializer)
     }
 }
 
@@ -338,12 +372,18 @@ impl TraceConfig {
         }
     }
 
+    /// Returns the replayed request rate as a multiple of the recorded one.
+    pub const fn traffic_factor(&self) -> f64 {
+        self.copies.0 * self.scale_rate
+    }
+
     /// Returns the settings for one pass through the file or window, without scaling and without the
     /// stated statistics.
     #[must_use]
     pub fn as_recorded(&self) -> Self {
         Self {
             repeat: false,
+            copies: Copies::default(),
             scale_rate: 1.0,
             scale_service_time: 1.0,
             rate: None,
@@ -372,7 +412,7 @@ impl TraceConfig {
 
     /// Returns the scaled arrival rate per second, if the scenario states the rate of the file.
     pub(crate) fn stated_rate(&self) -> Option<f64> {
-        self.rate.map(|rate| rate * self.scale_rate)
+        self.rate.map(|rate| rate * self.traffic_factor())
     }
 }
 

@@ -8,9 +8,13 @@ use sim_core::util::time::Nanos;
 
 use super::Notes;
 use crate::analysis::report::NoteKind;
-use crate::format::number::count;
+use crate::format::number::{count, percentage};
 use crate::styled::style;
 use crate::styled::text::text;
+
+/// A shared resource hardly adds to the latency below this utilization. All 9 forecasts that a real shared pool made too low
+/// would have exceeded it.
+const MAX_SHARED_UTILIZATION: f64 = 0.8;
 
 /// Names what the forecast of `point` assumes beyond its log, if it replays a log.
 pub(super) fn check(notes: &mut Notes, point: &Point) {
@@ -47,13 +51,13 @@ fn check_traffic(notes: &mut Notes, point: &Point, trace: &TraceConfig, log: &Su
         && let Some(peak) = log.peaks.find_until(Nanos::MAX)
     {
         let message = text!(
-            "The log {file} peaks at {logged} req/s. The forecast assumes that a database, or anything else that the \
-             servers share, copes with {scaled} req/s. A log can hide such a limit, so confirm it with a load test.",
+            "The forecast holds only if a database, or anything else that the servers share, is under {share} busy at the \
+             peak of {file} ({logged} req/s). A log can hide such a limit.",
+            share = percentage(MAX_SHARED_UTILIZATION / trace.traffic_factor()),
             file,
-            logged = count(peak.per_s),
-            scaled = count(peak.per_s * trace.scale_rate)
+            logged = count(peak.per_s)
         );
-        notes.add(NoteKind::BeyondLog, message).severity = Some(trace.scale_rate);
+        notes.add(NoteKind::BeyondLog, message).severity = Some(trace.traffic_factor());
     }
 }
 
@@ -176,8 +180,10 @@ mod tests {
     #[test]
     fn over_a_tenth_more_traffic_gets_a_note_on_shared_resources() {
         for (factor, expected) in [(1.1, &[][..]), (1.11, &[NoteKind::BeyondLog])] {
-            let changes = format!("{TRACE}.scale_rate = {factor}\nservers.0.count = 9");
-            assert_eq!(find_kinds(None, &changes), expected);
+            for key in ["copies", "scale_rate"] {
+                let changes = format!("{TRACE}.{key} = {factor}\nservers.0.count = 9");
+                assert_eq!(find_kinds(None, &changes), expected);
+            }
         }
     }
 }

@@ -13,7 +13,15 @@ const MAX_TRAFFIC_FACTOR: f64 = 1.1;
 impl Point {
     /// Returns whether the point replays a trace at clearly more than the recorded rate.
     pub fn has_more_traffic_than_log(&self) -> bool {
-        matches!(&self.scenario.workload.arrivals, Arrivals::Trace(trace) if trace.scale_rate > MAX_TRAFFIC_FACTOR)
+        matches!(&self.scenario.workload.arrivals, Arrivals::Trace(trace) if trace.traffic_factor() > MAX_TRAFFIC_FACTOR)
+    }
+
+    /// Returns how many times a run replays each request of a log that it replays at all.
+    pub(super) fn count_copies(&self) -> f64 {
+        match &self.scenario.workload.arrivals {
+            Arrivals::Trace(trace) => trace.copies.0.max(1.0),
+            _ => 1.0,
+        }
     }
 
     /// Returns whether the error events of the log would add clearly more traffic if they were failed requests. Near
@@ -50,7 +58,7 @@ impl Point {
 /// Returns whether some server of `scenario` may get more load than any logged server had. `logged_capacity` is the
 /// number of those servers, times their lowest speed.
 fn may_be_busier(scenario: &Scenario, trace: &TraceConfig, logged_capacity: f64) -> bool {
-    let work = trace.scale_rate * trace.scale_service_time * logged_capacity;
+    let work = trace.traffic_factor() * trace.scale_service_time * logged_capacity;
     let has_more_load = work * find_highest_load_share(scenario) > 1.0 + ROUNDING_ERROR;
     let mut faults = scenario.faults.iter();
     has_more_load || restricts_choice(scenario) || faults.any(|fault| hits_servers(&fault.kind))

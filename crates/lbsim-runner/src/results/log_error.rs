@@ -32,10 +32,11 @@ impl Point {
         }
         let of_class = |id: MetricId| class.map_or(id.into(), |class| id.in_scope(class));
 
-        // A trace that loops adds no new requests.
+        // Neither copies nor a loop add new requests.
         let arrived = self.observed(MetricId::Arrived).max(1.0);
         let log = self.study.trace_summary.as_ref();
-        let requests = log.map_or(arrived, |log| arrived.min(log.requests as f64));
+        let originals = (arrived / self.count_copies()).max(1.0);
+        let requests = log.map_or(originals, |log| originals.min(log.requests as f64));
         let class_requests =
             (self.observed(of_class(MetricId::Arrived)) * requests / arrived).max(1.0);
 

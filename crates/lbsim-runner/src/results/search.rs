@@ -78,7 +78,9 @@ impl CapacityAxis {
         match key.split('.').collect::<Vec<_>>()[..] {
             [.., "servers", _, "count" | "concurrency"] => Some(Self::Servers),
             [TRAFFIC] | ["requests", _, "closed_loop", "clients"] => Some(Self::Load),
-            ["workload", "arrivals", .., last] if last == "scale_rate" || is_traffic => {
+            ["workload", "arrivals", .., last]
+                if ["copies", "scale_rate"].contains(&last) || is_traffic =>
+            {
                 Some(Self::Load)
             }
             _ => None,

@@ -84,7 +84,13 @@ pub(crate) fn derive_log_check(document: &Document, study: &Study) -> Option<Doc
     let log = study.trace_summary.as_ref()?;
     let (servers, _) = log.fleet.servers.zip(log.fleet.latency)?;
 
-    let trace_keys = ["scale_rate", "scale_service_time", "loop", "length"];
+    let trace_keys = [
+        "copies",
+        "scale_rate",
+        "scale_service_time",
+        "loop",
+        "length",
+    ];
     let mut keys = trace_keys.map(|key| join(TRACE_KEY, key)).to_vec();
     keys.extend([FAULTS, "duration", "warmup"].map(str::to_owned));
     // One group then gets the logged speeds. Only the user can say which of several groups have them.

@@ -37,7 +37,7 @@ impl SeriesArrivals {
         let curve = series.cut_window(config)?;
         if curve
             .list_steps()
-            .any(|step| step.per_s * config.scale_rate > MAX_PER_S)
+            .any(|step| step.per_s * config.traffic_factor() > MAX_PER_S)
         {
             return Err(UserError::new(
                 "the rate of the series exceeds one request per nanosecond",
@@ -49,7 +49,7 @@ impl SeriesArrivals {
         Ok(Self {
             total: curve.total(),
             curve,
-            scale_rate: config.scale_rate,
+            scale_rate: config.traffic_factor(),
             repeats: config.repeat,
             stream: SimRng::seed_from_u64(0),
             start_ns: 0,

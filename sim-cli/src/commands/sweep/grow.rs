@@ -29,13 +29,14 @@ pub fn plan(
     let directories: Vec<&Path> = given.files.iter().map(PathBuf::as_path).collect();
     let SavedCommand {
         build,
-        inputs,
+        mut inputs,
         metrics,
     } = store::read_command(&directories).map_err(store_error)?;
 
     let mut args = given.clone();
     args.options = given.options.add_to_saved(&inputs.changes)?;
     args.details |= inputs.details;
+    inputs.is_factor_speed &= given.options.given().all(|flag| flag != "--rate");
     if args.metric.is_empty() {
         args.metric = metrics;
     }

@@ -69,7 +69,20 @@ pub(super) fn read_plan(
 
 /// Converts the `inputs` of a manifest with this `format`. Leaves invalid values for the caller to reject.
 pub(super) fn upgrade_inputs(mut inputs: Value, format: u32) -> Value {
-    if format > 0 || !inputs.is_object() {
+    if !inputs.is_object() || !inputs["is_factor_speed"].is_null() {
+        return inputs;
+    }
+
+    // The releases up to 0.2.0 lack that field. They have measured a slowdown on a scale on which up to 10% is harmless.
+    inputs["is_factor_speed"] = true.into();
+    for summary in list_summaries(&mut inputs) {
+        if let Some(slowdown) = summary.pointer_mut("/fleet/slowdown")
+            && slowdown.as_f64().is_some_and(|it| it <= 0.1)
+        {
+            *slowdown = 0.0.into();
+        }
+    }
+    if format > 0 {
         return inputs;
     }
 
@@ -82,10 +95,15 @@ pub(super) fn upgrade_inputs(mut inputs: Value, format: u32) -> Value {
             json!({ "file": source })
         };
     }
-    if let Some(Value::Object(summaries)) = inputs.get_mut("trace_summaries") {
-        summaries.values_mut().for_each(upgrade_summary);
-    }
+    list_summaries(&mut inputs).for_each(upgrade_summary);
     inputs
+}
+
+fn list_summaries(inputs: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let summaries = inputs
+        .get_mut("trace_summaries")
+        .and_then(Value::as_object_mut);
+    summaries.into_iter().flat_map(|all| all.values_mut())
 }
 
 /// Adds what the first build did not record about a log, and gives each field one name.
