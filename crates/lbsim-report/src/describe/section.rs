@@ -25,6 +25,8 @@ pub enum Topic {
     Peak,
     /// The servers and the latency in the replayed log.
     Log,
+    /// The latency of a replay of the logged fleet, beside that of its log.
+    Today,
     /// How the load balancers share state, and the intervals of the heartbeats and the gossip.
     Design,
     /// Whether a proxy that balances connections selects a server per request or per connection.
@@ -52,6 +54,7 @@ impl Topic {
             Self::Traffic => "Traffic",
             Self::Peak => "Peak",
             Self::Log => "Log",
+            Self::Today => "Today",
             Self::Design => "Design",
             Self::Selection => "Selection",
             Self::Fault => "Fault",

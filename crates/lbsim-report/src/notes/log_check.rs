@@ -1,7 +1,6 @@
 //! The notes about a replay that differs from its log, or that no run compares with its log.
 
-use lbsim_runner::results::censor::Reading;
-use lbsim_runner::results::log_check::Comparison;
+use lbsim_runner::results::log_check::{Comparison, find_closest};
 use lbsim_runner::results::{Point, Results};
 use lbsim_trace::Summary;
 use sim_core::util::format::unique;
@@ -10,12 +9,13 @@ use sim_core::util::time::Nanos;
 use super::Notes;
 use super::logged_times::{SET_SERVER, SET_WORKERS};
 use crate::analysis::report::NoteKind;
-use crate::format::number::{format_rounded_duration, millis, pluralize};
+use crate::describe::log_check::{REMOVE_FREE_REQUESTS, format_latency};
+use crate::format::number::{format_rounded_duration, pluralize};
 use crate::styled::style;
 use crate::styled::text::{Text, text};
 
-/// Names each log that has no check.
-pub(super) fn find_unchecked_logs(notes: &mut Notes, results: &Results) {
+/// Names each log that has no check, or whose check was overloaded until it got other workers.
+pub(super) fn check_logs(notes: &mut Notes, results: &Results) {
     let points = &results.points;
     let logs = points
         .iter()
@@ -29,6 +29,16 @@ pub(super) fn find_unchecked_logs(notes: &mut Notes, results: &Results) {
 
         if !results.log_checks.iter().any(replays_log) && log.is_log() {
             explain_missing_check(notes, log);
+        } else if let Some((check, _)) = find_closest(&results.log_checks, log)
+            && check.study.first().is_at_capacity()
+            && !check.scenario.is_at_capacity()
+        {
+            let message = text!(
+                "With these workers, the servers of {file} could not have served its traffic. Check `--concurrency`, unless \
+                 you ask what fewer workers would do.",
+                file = style::name(&log.file)
+            );
+            notes.add(NoteKind::WorkersBelowLog, message);
         }
     }
 }
@@ -62,8 +72,8 @@ pub(super) fn describe_difference(comparison: &Comparison, log: &Summary) -> Tex
     let difference = if comparison.latency_excess() > 1.0 {
         format!(
             "the replay has a mean of {} and a p99 of {}, but the log has {} and {}",
-            format_reading(comparison.mean_ms),
-            format_reading(comparison.p99_ms),
+            format_latency(comparison.mean_ms),
+            format_latency(comparison.p99_ms),
             format_ns(comparison.logged.mean_ns),
             format_ns(comparison.logged.p99_ns)
         )
@@ -94,22 +104,19 @@ fn suggest_remedy(comparison: &Comparison, log: &Summary) -> Text {
         )
     } else if fleet.workers.is_none() && fleet.slowdown.is_some() {
         text!(
-            "{advice} If the logged requests have waited for N workers per server, add `{SET_WORKERS}`.",
+            "{advice} If the logged requests have waited for N workers per server, add `{SET_WORKERS}`. Also \
+             {REMOVE_FREE_REQUESTS}.",
             advice,
-            SET_WORKERS
+            SET_WORKERS,
+            REMOVE_FREE_REQUESTS
         )
     } else {
-        advice
+        text!(
+            "{advice} Also {REMOVE_FREE_REQUESTS}.",
+            advice,
+            REMOVE_FREE_REQUESTS
+        )
     }
-}
-
-fn format_reading(latency_ms: Reading) -> String {
-    let bound = if latency_ms.is_censored() {
-        "over "
-    } else {
-        ""
-    };
-    format!("{bound}{}", millis(latency_ms.estimate.mean))
 }
 
 #[cfg(test)]
@@ -141,7 +148,7 @@ mod tests {
 
         let mut notes = Notes::default();
         distrust::warn(&mut notes, &results.points[0], &results.inputs);
-        find_unchecked_logs(&mut notes, &results);
+        check_logs(&mut notes, &results);
         notes
             .found
             .into_iter()
@@ -195,7 +202,7 @@ mod tests {
             (None, 200.0, "trace.workers=N"),
             (None, 50.0, "a slow server"),
             (Some(8), 50.0, "a slow server"),
-            (Some(8), 200.0, "`--balancers`."),
+            (Some(8), 200.0, "`--balancers`. Also remove"),
         ] {
             let fleet = LoggedFleet {
                 workers,

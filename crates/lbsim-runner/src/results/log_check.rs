@@ -29,15 +29,19 @@ pub(crate) fn find_measured_workers(fleet: &LoggedFleet) -> Option<u32> {
     fleet.workers.or(fewest)
 }
 
-/// Returns the closest of the `checks` of `log`, if they all differ from it. One good check is enough, because the others
-/// may have settings that the user only considers.
-pub(crate) fn find_difference(checks: &[Point], log: &Summary) -> Option<Comparison> {
+/// Returns the closest of the `checks` of `log`. One good check is enough, because the others may have settings that the user
+/// only considers.
+pub fn find_closest<'p>(checks: &'p [Point], log: &Summary) -> Option<(&'p Point, Comparison)> {
     let own = checks
         .iter()
         .filter(|check| check.study.trace_summary.as_deref() == Some(log));
-    let closest = own
-        .filter_map(Comparison::new)
-        .min_by(|a, b| a.excess().total_cmp(&b.excess()))?;
+    own.filter_map(|check| Some((check, Comparison::new(check)?)))
+        .min_by(|a, b| a.1.excess().total_cmp(&b.1.excess()))
+}
+
+/// Returns the closest of the `checks` of `log`, if they all differ from it.
+pub(crate) fn find_difference(checks: &[Point], log: &Summary) -> Option<Comparison> {
+    let (_, closest) = find_closest(checks, log)?;
     (closest.excess() > 1.0).then_some(closest)
 }
 
