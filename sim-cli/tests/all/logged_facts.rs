@@ -97,6 +97,9 @@ impl Shop {
     }
 }
 
+/// The option that sends the same requests faster, as a [`Shop`] with more traffic does.
+const SPEED: &str = "--set workload.arrivals.trace.scale_rate";
+
 fn read_metrics(sandbox: &Sandbox, options: &str) -> Value {
     let text = sandbox.stdout(&format!("run {options} {REPLAY} --json"));
     let mut result: Value = serde_json::from_str(&text).expect("JSON");
@@ -120,7 +123,7 @@ fn assert_close(forecast: &Value, true_ms: f64, tolerance: f64) {
 #[test]
 fn each_route_gets_its_own_forecast_and_classes_change_no_other_result() {
     let sandbox = HEALTHY.sandbox();
-    let with_classes = read_metrics(&sandbox, "routes.toml --rate 2x");
+    let with_classes = read_metrics(&sandbox, &format!("routes.toml {SPEED}=2"));
     let grown = Shop {
         traffic: 2.0,
         ..HEALTHY
@@ -275,7 +278,7 @@ fn a_slow_server_keeps_its_speed_and_its_share_of_the_fleet() {
         "",
         "--servers 3 --set servers.1.count=1 --set servers.1.speed=0.5",
     ] {
-        let metrics = read_metrics(&sandbox, &format!("--rate 3.8x {options}"));
+        let metrics = read_metrics(&sandbox, &format!("{SPEED}=3.8 {options}"));
         assert_close(&metrics["latency_ms_p99"], true_ms, 0.25);
     }
 

@@ -127,6 +127,9 @@ fn a_worker_also_replays_the_log_on_the_logged_servers() {
     let (code, stdout, stderr) = run(command.args(["--via", script]));
     // One worker does not reproduce the log, so the check is repeated with the logged workers.
     assert_eq!((code, sandbox.journal("out").len()), (0, 4), "{stderr}");
-    assert!(!stdout.contains("Warning"), "{stdout}");
+    assert!(
+        stdout.contains("with 4 workers instead of 1 worker"),
+        "{stdout}"
+    );
     assert_eq!(sandbox.stdout("sweep out"), stdout);
 }

@@ -136,7 +136,7 @@ impl Manifest {
         Inputs::deserialize(migration::upgrade_inputs(self.inputs.clone(), self.format))
     }
 
-    /// Reads the plan of a manifest in the current format. `directory` holds this manifest.
+    /// Reads the plan of a manifest in any format but 0. `directory` holds this manifest.
     pub fn read_plan(&self, directory: &Path) -> Result<StoredPlan, StoreError> {
         #[derive(Deserialize)]
         struct PlanField {

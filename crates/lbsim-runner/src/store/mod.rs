@@ -39,4 +39,4 @@ pub use self::write::{Reports, write_reports};
 
 /// The version of the format of the manifest and the journals. The release 0.1.0 stored no number, which
 /// counts as 0. CONTRIBUTING.md says when to raise this number.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;

@@ -11,11 +11,11 @@ use sim_core::util::format::{group_digits, pluralize};
 use super::journal::{self, Journal, Retention};
 use super::lock::Lock;
 use super::manifest::Manifest;
+use super::migration;
 use super::previous::{MovedResults, move_files};
 use super::saved_runs::SavedRuns;
 use super::stored_plan::{StoredPlan, find_metrics};
 use super::write::{Reports, write};
-use super::{FORMAT, migration};
 use crate::execute::Runs;
 use crate::plan::identity::{Build, scenario_id};
 use crate::plan::{ForeignRuns, Job, Keep, LaterStages, Plan, Shard, Stage};
@@ -87,7 +87,7 @@ pub fn read(
 
     // Read all directories together, so that runs which contradict each other are noticed.
     let lists_all_stages =
-        manifest.is_finished() || !manifest.later_ids.is_empty() || manifest.format < FORMAT;
+        manifest.is_finished() || !manifest.later_ids.is_empty() || manifest.format == 0;
     let runs = if lists_all_stages {
         SavedRuns::read(&plan, directories, |_| true)?.runs
     } else {

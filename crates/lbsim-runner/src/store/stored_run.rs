@@ -46,7 +46,7 @@ impl StoredRun {
     /// Parses the JSON of a journal entry in this or an earlier format.
     fn parse(json: &str) -> Option<Self> {
         match serde_json::from_str::<Self>(json) {
-            Ok(run) if run.format == FORMAT => Some(run),
+            Ok(run) if (1..=FORMAT).contains(&run.format) => Some(run),
             _ => Self::deserialize(migration::upgrade_run(json)?).ok(),
         }
     }

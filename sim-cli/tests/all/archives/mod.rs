@@ -17,6 +17,7 @@ use lbsim_runner::store::FORMAT;
 use serde_json::Value;
 
 use self::archive::{SHARDS, show, summarize, unpack};
+use crate::support::repository::ROOT;
 use crate::support::sandbox::{Sandbox, assert_contains, collapse_whitespace};
 
 /// The archives of the format 0, which has two builds.
@@ -63,6 +64,8 @@ fn read_runs(sandbox: &Sandbox, out: &str) -> Value {
                 .expect("gzip");
             run["details"] = serde_json::from_str(&json).expect("JSON");
         }
+        // A merge writes the current format.
+        run["format"].take();
         runs.insert(key, run);
     }
     runs.into()
@@ -143,7 +146,11 @@ fn unmerged_shards_of_another_build_keep_their_later_stages() {
 /// manifest makes lbsim write everything that it has read.
 #[test]
 fn every_stored_field_and_time_series_is_read() {
-    let (sandbox, expected) = unpack(&format!("format-{FORMAT}"));
+    (1..=FORMAT).for_each(assert_every_field_is_read);
+}
+
+fn assert_every_field_is_read(format: u32) {
+    let (sandbox, expected) = unpack(&format!("format-{format}"));
     for directory in expected.results.keys() {
         let copy = format!("{directory}-copy");
         let manifest = sandbox.read(&format!("{directory}/manifest.json"));
@@ -255,6 +262,42 @@ fn a_stored_log_check_is_read_even_if_this_build_would_skip_it() {
             changes.expect("a list").push(short_runs);
         });
         assert_eq!(is_checked(), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_saved_multiple_of_the_traffic_keeps_its_meaning_until_it_is_replaced() {
+    for name in archive::list() {
+        let (sandbox, _) = unpack(&name);
+        let log = Path::new(ROOT).join("data/traces/access.log");
+        fs::copy(log, sandbox.path("access.log")).expect("copied");
+        sandbox.edit_manifest("log", |manifest| {
+            let twice = serde_json::json!({
+                "option": "--rate",
+                "arguments": ["2x"],
+                "key": "traffic",
+                "is_axis": true,
+                "values": [{ "label": "2x", "overrides": [["traffic", "'2x'"]] }],
+            });
+            let changes = manifest["inputs"]["changes"].as_array_mut();
+            changes.expect("a list").push(twice);
+        });
+
+        let copies = "access.log, with 2x its requests";
+        let speed = "access.log, replayed at 2x speed";
+        let saved = if name.as_str() < "format-2" {
+            speed
+        } else {
+            copies
+        };
+        for (options, expected) in [
+            ("--servers 5", saved),
+            ("--servers 6", saved),
+            ("--rate 2x", copies),
+        ] {
+            let screen = print(&sandbox, &format!("sweep log {options}"));
+            assert_contains(&collapse_whitespace(&screen), &[expected]);
+        }
     }
 }
 

@@ -49,8 +49,8 @@ impl Forecast {
             workers => workers,
         };
         let command = format!(
-            "run --trace {}.log.gz --servers {} --rate {}x --concurrency {workers} --policy {policy} \
-             --balancers 1 --replications 1 --json",
+            "run --trace {}.log.gz --servers {} --set workload.arrivals.trace.scale_rate={} \
+             --concurrency {workers} --policy {policy} --balancers 1 --replications 1 --json",
             real.fleet, real.servers, real.traffic
         );
         let (code, stdout, stderr) = lbsim(locate("applications/busy"), &command);

@@ -86,7 +86,9 @@ fn replay(real: &Measurement, options: &str) -> [Forecast; 2] {
 fn replay_faster(real: &Measurement, cell: &toml::Value) -> [Forecast; 2] {
     let policy = find_setting(cell, "policy").expect("a policy");
     let workers = find_setting(cell, "servers.0.concurrency").unwrap_or(EVENT_LOOP_WORKERS);
-    let options = format!("--rate 1.6x --policy {policy} --concurrency {workers}");
+    let options = format!(
+        "--set workload.arrivals.trace.scale_rate=1.6 --policy {policy} --concurrency {workers}"
+    );
     replay(real, &options)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The format 0 is that of the release 0.1.0, which has two builds: the commits edbda7801 and fafc9ee98.
 //! It stored no scenarios, so [`plan`] reconstructs them. Its time series are not read, and stay in the CSV files.
+//! The format 1 is that of the release 0.2.0, and differs from the current one only in the meaning of its inputs.
 
 mod defaults;
 mod plan;
@@ -16,7 +17,6 @@ use serde_json::{Value, json};
 use sim_core::config::CustomPolicy;
 
 pub(super) use self::run::upgrade_run;
-use super::FORMAT;
 use super::manifest::Manifest;
 use super::stored_plan::StoredPlan;
 use crate::plan::identity::Build;
@@ -60,7 +60,7 @@ pub(super) fn read_plan(
     custom: &[CustomPolicy],
 ) -> Result<StoredPlan, StoreError> {
     for (directory, manifest) in directories.iter().zip(manifests) {
-        if manifest.format == FORMAT {
+        if manifest.format > 0 {
             return manifest.read_plan(directory);
         }
     }
@@ -69,12 +69,12 @@ pub(super) fn read_plan(
 
 /// Converts the `inputs` of a manifest with this `format`. Leaves invalid values for the caller to reject.
 pub(super) fn upgrade_inputs(mut inputs: Value, format: u32) -> Value {
-    if !inputs.is_object() || !inputs["is_factor_speed"].is_null() {
+    if format > 1 || !inputs.is_object() {
         return inputs;
     }
 
-    // The releases up to 0.2.0 lack that field. They have measured a slowdown on a scale on which up to 10% is harmless.
     inputs["is_factor_speed"] = true.into();
+    // A slowdown was measured on another scale, on which up to 10% is harmless.
     for summary in list_summaries(&mut inputs) {
         if let Some(slowdown) = summary.pointer_mut("/fleet/slowdown")
             && slowdown.as_f64().is_some_and(|it| it <= 0.1)
