@@ -9,19 +9,7 @@ use sim_core::UserError;
 use sim_core::config::TraceConfig;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::util::rng::{RngExt, SeedableRng, SimRng};
-use sim_core::util::time::{Nanos, SECOND, seconds};
-
-/// The time over which the copies of a request are spread grows by this much with each copy. Otherwise, they would arrive as
-/// a burst that the log does not have.
-const SPREAD_PER_COPY_NS: f64 = 2.0 * SECOND as f64;
-
-/// The spread is at most this share of the log, because the replay reaches its rate only after that time.
-const MAX_SPREAD_SHARE: f64 = 0.1;
-
-/// Returns the most copies whose spread fits into a log that lasts `length_ns`.
-pub fn find_max_copies(length_ns: Nanos) -> f64 {
-    1.0 + MAX_SPREAD_SHARE * seconds(length_ns).round() * SECOND as f64 / SPREAD_PER_COPY_NS
-}
+use sim_core::util::time::Nanos;
 
 /// The next copy of a request, which stands for its later copies too.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -47,13 +35,10 @@ pub struct Copier<S> {
 impl<S: TraceSource> Copier<S> {
     /// Copies the requests of `source`, which replays the trace of `config`.
     pub fn new(source: S, config: &TraceConfig) -> Self {
-        let copies = config.copies.0;
-        let max_ns = MAX_SPREAD_SHARE * config.length_ns.unwrap_or(Nanos::MAX) as f64;
-        let spread_ns = (SPREAD_PER_COPY_NS * (copies - 1.0)).min(max_ns) / config.speed();
         Self {
             source,
-            copies,
-            spread_ns: spread_ns as Nanos,
+            copies: config.copies.0,
+            spread_ns: (config.find_spread_ns() as f64 / config.speed()) as Nanos,
             stream: SimRng::seed_from_u64(0),
             pending: BinaryHeap::new(),
             read_ns: None,
@@ -112,7 +97,7 @@ mod tests {
     use std::iter::from_fn;
 
     use sim_core::model::trace::Copies;
-    use sim_core::util::time::MILLISECOND;
+    use sim_core::util::time::{MILLISECOND, SECOND, seconds};
 
     use super::*;
 
@@ -155,10 +140,5 @@ mod tests {
                 "{copies}"
             );
         }
-    }
-
-    #[test]
-    fn a_log_carries_one_more_copy_for_each_twenty_seconds() {
-        assert!((find_max_copies(59_980 * MILLISECOND) - 4.0).abs() < 1e-9);
     }
 }

@@ -152,6 +152,31 @@ fn each_route_gets_its_own_forecast_and_classes_change_no_other_result() {
 }
 
 #[test]
+fn a_cached_route_neither_hides_the_pool_nor_waits_for_it() {
+    let busy = Shop {
+        traffic: 2.4,
+        ..HEALTHY
+    };
+    let (mut log, p99_ms) = busy.run("/search");
+    for number in 0..4_000 {
+        let (at_ms, server) = (12 * number, rng::mix(number) % 4);
+        writeln!(log, "{at_ms},1,200,web{server},/session").expect("memory");
+    }
+    let sandbox = busy.sandbox();
+    sandbox.write("a.csv", &log);
+
+    let options = "routes.toml --set requests.0.path=/session";
+    let (_, screen) = gate(&sandbox, options);
+    assert_contains(
+        &screen,
+        &["with 4 workers; 25% of the requests need no worker"],
+    );
+    let metrics = read_metrics(&sandbox, options);
+    assert_close(&metrics["product.latency_ms_p99"], 2.0, 0.01);
+    assert_close(&metrics["search.latency_ms_p99"], p99_ms, 0.2);
+}
+
+#[test]
 fn a_limit_on_a_route_is_judged_with_the_sampling_error_of_that_route() {
     let sandbox = HEALTHY.sandbox();
     for (options, expected) in [

@@ -128,7 +128,7 @@ fn a_worker_also_replays_the_log_on_the_logged_servers() {
     // One worker does not reproduce the log, so the check is repeated with the logged workers.
     assert_eq!((code, sandbox.journal("out").len()), (0, 4), "{stderr}");
     assert!(
-        stdout.contains("with 4 workers instead of 1 worker"),
+        stdout.contains("with 4 workers, not with your 1 worker"),
         "{stdout}"
     );
     assert_eq!(sandbox.stdout("sweep out"), stdout);

@@ -2,7 +2,7 @@
 
 use crate::settings::prelude::*;
 use crate::util::error::UserError;
-use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND, seconds};
 
 settings! {
     /// A recorded workload in a file, plain or compressed with gzip.
@@ -156,6 +156,21 @@ impl serde::Serialize for StatedLayout {
 /// How many times each request of a trace is replayed, on average.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Copies(pub f64);
+
+impl Copies {
+    /// The time over which the copies of a request are spread grows by this much with each copy. Otherwise, they would arrive
+    /// as a burst that the log does not have.
+    const SPREAD_PER_COPY_NS: Nanos = 2 * SECOND;
+
+    /// The spread takes at most one in this many parts of a log, because the replay reaches its rate only after that time.
+    const MIN_PARTS: u64 = 10;
+
+    /// Returns the most copies whose spread fits into a replay of `length_ns`, which counts in whole seconds.
+    pub fn find_max(length_ns: Nanos) -> f64 {
+        let max_spread_ns = seconds(length_ns).round() * (SECOND / Self::MIN_PARTS) as f64;
+        1.0 + max_spread_ns / Self::SPREAD_PER_COPY_NS as f64
+    }
+}
 
 impl Default for Copies {
     fn default() -> Self {
@@ -375,6 +390,15 @@ impl TraceConfig {
     /// Returns the replayed request rate as a multiple of the recorded one.
     pub const fn traffic_factor(&self) -> f64 {
         self.copies.0 * self.scale_rate
+    }
+
+    /// Returns the time in the file within which the copies of a request follow it. Those of a series are not spread.
+    pub fn find_spread_ns(&self) -> Nanos {
+        if self.is_series() {
+            return 0;
+        }
+        let spread_ns = (self.copies.0 - 1.0) * Copies::SPREAD_PER_COPY_NS as f64;
+        (spread_ns as Nanos).min(self.length_ns.unwrap_or(Nanos::MAX) / Copies::MIN_PARTS)
     }
 
     /// Returns the settings for one pass through the file or window, without scaling and without the

@@ -59,10 +59,8 @@ fn describe_log(report: &Report, log: &Summary) -> Text {
 fn describe_settings(report: &Report, check: &Point) -> Text {
     let [used, stated] = [&*check.scenario, check.study.first()]
         .map(|scenario| count(list_workers(scenario).into_iter(), "worker"));
-    let mut settings = Text::from(used.clone());
-    if used != stated {
-        settings += format!(" instead of {stated}");
-    }
+    let mut replaced = Vec::from_iter((used != stated).then(|| Text::from(stated)));
+    let mut settings = Text::from(used);
 
     let own = style::name(&check.policy);
     let policy = &check.scenario.policy;
@@ -72,12 +70,16 @@ fn describe_settings(report: &Report, check: &Point) -> Text {
         .iter()
         .all(|scenario| scenario.policy != *policy)
     {
-        settings + text!(", and {used} instead of {own}", used = policy.name(), own)
+        settings += format!(" and {}", policy.name());
+        replaced.push(own);
     } else if report.rows.iter().any(|row| row.policy != check.policy) {
-        settings + text!(" and {own}", own)
-    } else {
-        settings
+        settings = settings + " and " + own;
     }
+
+    if replaced.is_empty() {
+        return settings;
+    }
+    settings + ", not with your " + Text::join(replaced, " and ")
 }
 
 fn list_workers(scenario: &Scenario) -> Vec<u32> {

@@ -16,14 +16,6 @@ impl Point {
         matches!(&self.scenario.workload.arrivals, Arrivals::Trace(trace) if trace.traffic_factor() > MAX_TRAFFIC_FACTOR)
     }
 
-    /// Returns how many times a run replays each request of a log that it replays at all.
-    pub(super) fn count_copies(&self) -> f64 {
-        match &self.scenario.workload.arrivals {
-            Arrivals::Trace(trace) => trace.copies.0.max(1.0),
-            _ => 1.0,
-        }
-    }
-
     /// Returns whether the error events of the log would add clearly more traffic if they were failed requests. Near
     /// capacity, they are compared with the spare capacity instead of the traffic, because the latency depends on that.
     pub(super) fn may_lack_logged_traffic(&self) -> bool {

@@ -35,7 +35,7 @@ impl Point {
         // Neither copies nor a loop add new requests.
         let arrived = self.observed(MetricId::Arrived).max(1.0);
         let log = self.study.trace_summary.as_ref();
-        let originals = (arrived / self.count_copies()).max(1.0);
+        let originals = (arrived / self.scenario.workload.trace_copies().max(1.0)).max(1.0);
         let requests = log.map_or(originals, |log| originals.min(log.requests as f64));
         let class_requests =
             (self.observed(of_class(MetricId::Arrived)) * requests / arrived).max(1.0);
