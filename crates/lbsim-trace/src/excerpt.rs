@@ -1,4 +1,4 @@
-//! Collects lines from all parts of a file, so that its format can be detected again, and its requests compared.
+//! Collects lines from all parts of a file, so that its format can be detected again.
 //!
 //! The first lines alone can mislead. A log can start with an outage, or with the lines of only one server.
 
@@ -51,7 +51,7 @@ impl Excerpt {
     }
 
     /// Returns the records in order, each with the number of its line.
-    pub fn records(&self) -> impl Iterator<Item = (u64, &str)> {
+    fn records(&self) -> impl Iterator<Item = (u64, &str)> {
         let records = self.first.iter().chain(&self.later);
         records.map(|(line, record)| (*line, record.as_str()))
     }

@@ -8,7 +8,7 @@ use sim_core::util::time::Nanos;
 
 use super::backends::SeveralBackends;
 use super::fleet::{FleetMeter, LightRequests, LoggedFleet, Speeds};
-use super::log::{Layout, LogFormat};
+use super::log::{Layout, LogFormat, Outcome};
 use super::order::Scan;
 use super::pass::{Batch, Pass};
 use super::peaks::{Peaks, RequestsPerSecond};
@@ -45,6 +45,9 @@ pub struct Summary {
     pub mean_service_ns: Option<Nanos>,
     /// The number of failed requests. They get that mean, or their own time in a pool if that is longer.
     pub failures: u64,
+    /// The number of failed requests without status 500, whether or not the trace has service times.
+    #[serde(default)]
+    pub other_failures: u64,
     /// What the requests show about the fleet that served them.
     pub fleet: LoggedFleet,
     /// The servers that are slower or faster than the others.
@@ -53,7 +56,7 @@ pub struct Summary {
     /// The requests of each class that has a path, and then the rest.
     #[serde(default)]
     pub classes: Vec<LoggedClass>,
-    /// Present if lines have a 5xx status, but lack a field of the requests.
+    /// Present if lines have status 500, but lack a field of the requests.
     #[serde(default)]
     pub error_events: Option<ErrorEvents>,
     /// The lines that were read and skipped, also outside the window.
@@ -75,7 +78,7 @@ pub struct LoggedClass {
     pub mean_service_ns: Option<Nanos>,
 }
 
-/// The lines of an application's log that have a 5xx status, but lack a field of its requests. Each may be a failed
+/// The lines of an application's log that have status 500, but lack a field of its requests. Each may be a failed
 /// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorEvents {
@@ -201,6 +204,7 @@ impl Summary {
             peaks: totals.per_second.find_peaks(),
             mean_service_ns,
             failures,
+            other_failures: totals.other_failures,
             fleet: meter.read(),
             speeds: meter.speeds.unwrap_or_default(),
             classes: totals.classes,
@@ -249,6 +253,7 @@ struct PassTotals {
     requests: u64,
     /// The requests that have a service time.
     successes: u64,
+    other_failures: u64,
     length_ns: Nanos,
     /// The arrival times of the first [`MAX_RATE_SAMPLE`] requests.
     first_arrivals_ns: Vec<Nanos>,
@@ -263,7 +268,8 @@ impl PassTotals {
         for request in batch.requests.iter() {
             let class = &mut self.classes[usize::from(request.class)];
             class.requests += 1;
-            class.internal_errors += u64::from(request.is_internal_error);
+            class.internal_errors += u64::from(request.outcome == Outcome::ApplicationError);
+            self.other_failures += u64::from(request.outcome == Outcome::OtherFailure);
 
             let at_ns = offset_ns(request, batch.first_ns, config);
             self.requests += 1;

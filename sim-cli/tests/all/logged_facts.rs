@@ -445,7 +445,7 @@ fn a_verdict_that_incomplete_lines_with_a_5xx_could_change_is_unclear() {
         assert_eq!(code, expected, "{options}: {screen}");
         assert_eq!(screen.contains(doubt), reason == doubt, "{screen}");
         let lines = format!(
-            "{events} possible errors (lines that only mention a 5xx status, such as line 2)"
+            "{events} possible errors (lines that only mention status 500, such as line 2)"
         );
         assert_contains(&screen, &[reason, &lines]);
     }

@@ -85,7 +85,7 @@ pub(super) fn describe(distrust: Distrust, point: &Point, inputs: &Inputs) -> Te
         }
         Distrust::StreamedResponses => of_log(&|log| describe_streams(log).unwrap_or_default()),
         Distrust::ErrorEvents => text!(
-            "Some lines of the log mention a 5xx status, and could be failed requests. If they repeat a logged request or \
+            "Some lines of the log mention status 500, and could be failed requests. If they repeat a logged request or \
              describe an outgoing call, remove them. Otherwise, give all requests the same fields for their status and duration."
         ),
         Distrust::TooFewWorkers => of_log(&|log| {

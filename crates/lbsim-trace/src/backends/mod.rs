@@ -104,7 +104,7 @@ impl BackendMeter {
             ..Usage::default()
         });
         let request = &logged.request;
-        if request.is_success && !logged.is_time_without_server {
+        if request.is_success() && !logged.is_time_without_server {
             // In a log without durations, the requests count equally.
             usage.logged_ns += u128::from(request.logged_ns.max(1));
             *usage.requests.entry(request.named_server()).or_default() += 1;

@@ -32,7 +32,7 @@ impl Servers {
     /// Adds the next `request` in order of arrival. A failed request does not count, because its server
     /// may be down, or be NGINX's name for the whole group.
     pub fn add(&mut self, request: &Request) {
-        let Some(server) = request.server.filter(|_| request.is_success) else {
+        let Some(server) = request.server.filter(|_| request.is_success()) else {
             return;
         };
         let lifetime = self.0.entry(server).or_insert(Lifetime {

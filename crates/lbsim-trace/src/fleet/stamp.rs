@@ -16,7 +16,7 @@ use crate::request::{Request, arrange};
 const MAX_REQUESTS: usize = 50_000;
 
 /// Returns the reading that needs fewer workers, or `None` if the `requests` cannot show that. They were read with
-/// the format `log`, and can be in any order.
+/// the format `log`, and can be in any order. A reading that was inferred from the program only yields to a pool that it does not show.
 pub fn choose_stamp(requests: &[Request], log: &LogFormat) -> Option<Stamp> {
     if log.resolution_ns > MILLISECOND || !requests.iter().any(|request| request.server.is_some()) {
         return None;
@@ -35,7 +35,7 @@ pub fn choose_stamp(requests: &[Request], log: &LogFormat) -> Option<Stamp> {
             .collect();
         // The durations count even if the scenario replaces the service times.
         for request in &mut reread {
-            request.has_service_time = request.is_success;
+            request.has_service_time = request.is_success();
         }
         arrange(&mut reread, None);
         let found = workers::find(&reread);
@@ -44,6 +44,14 @@ pub fn choose_stamp(requests: &[Request], log: &LogFormat) -> Option<Stamp> {
             found.pool.is_some(),
         )
     });
+
+    if log.is_stamp_inferred {
+        return match (log.stamp, as_start.1, as_end.1) {
+            (Stamp::End, true, false) => Some(Stamp::Start),
+            (Stamp::Start, false, true) => Some(Stamp::End),
+            _ => None,
+        };
+    }
 
     let (stamp, is_pool) = match as_start.0.cmp(&as_end.0) {
         Ordering::Less => (Stamp::Start, as_start.1),

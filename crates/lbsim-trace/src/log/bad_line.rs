@@ -16,9 +16,6 @@ pub enum ParseError {
     /// The JSON follows another prefix than that of the first request, so the file is refused. The two lines
     /// may come from different programs, and either could be the access log.
     OtherPrefix,
-    /// A request lacks this field, in which other requests have their path, so the file is refused. Either kind of line
-    /// may describe outgoing calls, and skipping even a few requests could drop the slowest.
-    MissingPath(String),
 }
 
 impl From<BadLine> for ParseError {

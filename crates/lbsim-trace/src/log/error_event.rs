@@ -1,22 +1,18 @@
-//! Finds the lines of an application's log that have a 5xx status, but lack a field of its requests.
+//! Finds the lines of an application's log that have the status of an application error, but lack a field of its requests.
 //!
 //! Such a line can be all that a failed request has left in the log. It can also repeat a failure that another line has, or
 //! describe an outgoing call that was retried. The file does not show which, so these lines are only counted.
 
-use std::ops::RangeInclusive;
-
-use memchr::memchr_iter;
+use memchr::memchr3_iter;
 use sim_core::util::time::Nanos;
 
 use super::fields::{Part, find_meaning, split_name};
 use super::format::LogFormat;
+use super::outcome::{STATUS_INTERNAL_ERROR, convert_grpc_code};
 use super::records::Scratch;
 use super::values::parse_stamp;
 
-/// The standard 5xx statuses of HTTP. A higher number is more often another code, such as SMTP's 550.
-const SERVER_ERRORS: RangeInclusive<u16> = 500..=511;
-
-/// A line with a 5xx status that is not read as a failed request.
+/// A line with the status of an application error that is not read as a failed request.
 #[derive(Clone, Copy)]
 pub struct ErrorEvent {
     /// The number of the line, counted from 1.
@@ -28,44 +24,18 @@ pub struct ErrorEvent {
 }
 
 impl ErrorEvent {
-    /// Returns the event of the `record` in this `line`, if a 5xx follows any name of a status there. Events often have
-    /// other fields than requests do, or have the status only in their message. In a log without a field for the status,
-    /// a 5xx within a sentence needs no name.
-    pub fn find(
+    /// Returns the event of the `record` in this `line`.
+    pub fn new(
         log: &LogFormat,
         (line, record): (u64, &str),
         is_request: bool,
         scratch: &mut Scratch,
-    ) -> Option<Self> {
-        if !log.has_error_events {
-            return None;
+    ) -> Self {
+        Self {
+            line,
+            is_request,
+            at_ns: parse_time(log, record, scratch),
         }
-
-        // Most lines of an application can be events, and this search is much faster than splitting them into words.
-        for start in memchr_iter(b'5', record.as_bytes()) {
-            let (before, rest) = record.split_at(start);
-            if before.ends_with(is_in_word) {
-                continue;
-            }
-
-            let word = &rest[..rest.find(|c| !is_in_word(c)).unwrap_or(rest.len())];
-            let is_error = word
-                .parse()
-                .is_ok_and(|status| SERVER_ERRORS.contains(&status));
-            let may_be_status = || {
-                ends_name_of_status(log, find_last_word(before))
-                    || !log.fields.has(Part::Status) && is_bare_word(before, &rest[word.len()..])
-            };
-            if is_error && may_be_status() {
-                let at_ns = parse_time(log, record, scratch);
-                return Some(Self {
-                    line,
-                    is_request,
-                    at_ns,
-                });
-            }
-        }
-        None
     }
 
     /// Returns whether the event can lie in `window_ns`, which counts from the first arrival `first_ns`.
@@ -75,6 +45,36 @@ impl ErrorEvent {
         };
         (from_ns..to_ns).contains(&at_ns.max(first_ns).abs_diff(first_ns))
     }
+}
+
+/// Returns whether the status of an application error follows any name of a status in `record`. Events often have other fields
+/// than requests do, or have the status only in their message. In a log without a field for the status, a status within a
+/// sentence needs no name.
+pub fn mentions_error(log: &LogFormat, record: &str) -> bool {
+    if !log.has_error_events {
+        return false;
+    }
+
+    // Most lines of an application can be events, and this search is much faster than splitting them into words.
+    let [first, second, third] = if log.is_grpc { *b"512" } else { *b"555" };
+    memchr3_iter(first, second, third, record.as_bytes()).any(|start| {
+        let (before, rest) = record.split_at(start);
+        if before.ends_with(is_in_word) {
+            return false;
+        }
+
+        let (word, after) = rest.split_at(rest.find(|c| !is_in_word(c)).unwrap_or(rest.len()));
+        let convert = |code| {
+            if log.is_grpc {
+                convert_grpc_code(code)
+            } else {
+                code
+            }
+        };
+        word.parse().map(convert) == Ok(STATUS_INTERNAL_ERROR)
+            && (ends_name_of_status(log, find_last_word(before))
+                || !log.fields.has(Part::Status) && is_bare_word(before, after))
+    })
 }
 
 /// A path such as `/status/500` is one word.
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_with_a_5xx_is_a_request_only_if_it_has_all_fields() {
+    fn a_line_with_status_500_is_a_request_only_if_it_has_all_fields() {
         for (fields, expected) in [
             (r#""status":500,"path":"/a","took_ms":9"#, (6, 1, 0)),
             (r#""status":500,"path":"/a","took_ms":null"#, (6, 1, 0)),
@@ -155,15 +155,31 @@ mod tests {
             (r#""status":500,"msg":"unhandled""#, (5, 0, 1)),
             (r#""status_code":"500","took_ms":9"#, (5, 0, 1)),
             (r#""err":{"statusCode":500},"status":500"#, (5, 0, 1)),
-            (r#""errorCode":511"#, (5, 0, 1)),
+            (r#""errorCode":500"#, (5, 0, 1)),
             (r#""msg":"boom\nstatus: 500""#, (5, 0, 1)),
             (r#""path":"/status/500""#, (5, 0, 0)),
-            (r#""msg":"failed with status 503""#, (5, 0, 1)),
+            (r#""msg":"failed with status 500""#, (5, 0, 1)),
+            (r#""status":503"#, (5, 0, 0)),
+            (r#""status":13"#, (5, 0, 0)),
             (r#""status":499,"code":512"#, (5, 0, 0)),
             (r#""status":404,"bytes":500"#, (5, 0, 0)),
         ] {
             let text = write_successes(5) + &format!(r#"{{"start_ms":6011,{fields}}}"#);
             assert_eq!(count(&text, &TraceConfig::default()), expected, "{fields}");
+        }
+    }
+
+    #[test]
+    fn the_codes_of_grpc_count_like_their_statuses() {
+        let successes = write_successes(5).replace(":200,", ":0,");
+        for (code, is_error) in [(2, 1), (5, 0), (13, 1), (14, 0), (15, 1)] {
+            let event = format!(r#"{{"start_ms":6011,"path":"/a","status":{code}}}"#);
+            let request = event.replace('}', r#","took_ms":9}"#);
+            let counts = count(
+                &format!("{successes}{event}\n{request}"),
+                &TraceConfig::default(),
+            );
+            assert_eq!(counts, (6, is_error, is_error), "{code}");
         }
     }
 
@@ -204,7 +220,7 @@ mod tests {
             (r#""msg":"status=500""#, 1),
             (r#""msg":"GET /a -> 500 in 9 ms""#, 1),
             (r#""msg":"GET /a 500 9 ms""#, 1),
-            (r#""msg":"GET /a took 503.2 ms""#, 0),
+            (r#""msg":"GET /a took 500.2 ms""#, 0),
             (r#""msg":"500 GET /a""#, 1),
             (r#""msg":"GET /a: 500""#, 1),
             (r#""msg":"GET /a (500)""#, 1),

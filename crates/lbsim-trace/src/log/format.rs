@@ -112,6 +112,12 @@ pub struct LogFormat {
     pub stamp: Stamp,
     /// What shows that.
     pub stamp_source: StampSource,
+    /// Whether only the name of one field suggests the program, from which `stamp` follows.
+    pub is_stamp_inferred: bool,
+    /// The durations between the timestamp and the arrival of a request.
+    pub time_offsets: Vec<Part>,
+    /// The durations between the start of the response time and that arrival.
+    pub latency_offsets: Vec<Part>,
     /// The resolution of the timestamps.
     pub resolution_ns: Nanos,
     /// Whether dates start with the day or the month.
@@ -122,7 +128,9 @@ pub struct LogFormat {
     pub is_from_proxy: bool,
     /// Whether a success has status 0 or none, as in gRPC. If not, both mean that there was no response.
     pub is_zero_success: bool,
-    /// Whether an unknown program wrote the log, whose lines can also describe other events and outgoing calls.
+    /// Whether the statuses are codes of gRPC.
+    pub is_grpc: bool,
+    /// Whether an application wrote the log, whose lines can also describe other events and outgoing calls.
     pub is_from_application: bool,
     /// Whether a request that fails may leave only an event in the log. A known program logs each of its requests.
     pub has_error_events: bool,

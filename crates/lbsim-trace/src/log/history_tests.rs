@@ -9,7 +9,7 @@ use sim_core::config::TraceConfig;
 use sim_core::util::rng::mix;
 use sim_core::util::time::MILLISECOND;
 
-use super::detect;
+use super::{Outcome, detect};
 use crate::order::Scan;
 use crate::reader::TraceFile;
 use crate::tests::{open, write_temporary_file};
@@ -19,7 +19,7 @@ const START_MS: u64 = 1_795_514_400_000;
 
 /// Each kind of file: its stated format, the lines above its requests, and the line of a request. `<start:PATTERN>`
 /// and `<end:PATTERN>` are dates, and the other words in angle brackets are the fields of [`Logged::write`].
-const KINDS: [(&str, &str, &str); 24] = [
+const KINDS: [(&str, &str, &str); 29] = [
     (
         "",
         "",
@@ -76,9 +76,9 @@ const KINDS: [(&str, &str, &str); 24] = [
         r#"::1 <start:%d/%b/%Y %T%.3f %z> "GET /\"a\" HTTP/1.1" <status> <ms>000 http://web<n>"#,
     ),
     (
-        r"log-format %{+Q}o\ %ci\ %Ts.%ms\ %si:%sp\ %ST\ %Ta\ %r",
+        r"log-format %{+Q}o\ %ci\ %Ts.%ms\ %Tq\ %si:%sp\ %ST\ %Ta\ %r",
         "",
-        r#""::1" <start:%s%.3f> "192.0.2.1":800<n> <status> <ms> "GET /a HTTP/1.1""#,
+        r#""::1" <start:%s%.3f> 0 "192.0.2.1":800<n> <status> <ms> "GET /a HTTP/1.1""#,
     ),
     (
         "%START_TIME(%Y/%m/%d %T.%3f)%,%RESPONSE_CODE%,%DURATION%,%UPSTREAM_HOST%\\n",
@@ -140,6 +140,31 @@ const KINDS: [(&str, &str, &str); 24] = [
         "time,target_ip,target_port,target_processing_time,elb_status_code,request_creation_time\n",
         "<end:%FT%T%.3fZ>,192.0.2.1,800<n>,<s>,<status>,<start:%FT%T%.3fZ>",
     ),
+    (
+        "",
+        "timeStamp,elapsed,label,responseCode,threadName,success\n",
+        "<start:%s%3f>,<ms>,home,<status>,user <start:%s%3f> <ms>,<success>",
+    ),
+    (
+        "",
+        "",
+        r#"{"end_time":"<end:%FT%T%.3fZ>","msg":"finished call","code":<grpc>,"duration_ms":<ms>,"pod":"web<n>"}"#,
+    ),
+    (
+        "",
+        "",
+        r#"{"level":30,"time":<end:%s%3f>,"hostname":"web<n>","res":{"statusCode":<status>},"responseTime":<ms>,"msg":"request completed"}"#,
+    ),
+    (
+        "",
+        "logged,duration_ms,sc-status,server\n",
+        "<start:%F %T%.3f>,<ms>,<status>,web<n>",
+    ),
+    (
+        "",
+        "time,upstream_addr,duration_ms,status\n",
+        "<start:%F %T%.3f>,192.0.2.<n>:80,<ms>,<status>",
+    ),
 ];
 
 /// A request of a history.
@@ -147,7 +172,7 @@ const KINDS: [(&str, &str, &str); 24] = [
 struct Logged {
     start_ms: u64,
     took_ms: u64,
-    is_success: bool,
+    outcome: Outcome,
     server: u64,
 }
 
@@ -166,7 +191,9 @@ impl Logged {
                 ("end", pattern) => date(self.start_ms + self.took_ms, pattern),
                 ("ms", _) => self.took_ms.to_string(),
                 ("s", _) => format!("{}.{:03}", self.took_ms / 1_000, self.took_ms % 1_000),
-                ("status", _) => if self.is_success { "200" } else { "500" }.to_owned(),
+                ("status", _) => ["504", "500", "200"][self.outcome as usize].to_owned(),
+                ("grpc", _) => ["4", "13", "0"][self.outcome as usize].to_owned(),
+                ("success", _) => (self.outcome == Outcome::Success).to_string(),
                 _ => self.server.to_string(),
             };
             line.extend([&value, text]);
@@ -189,7 +216,11 @@ fn generate_history(seed: u64) -> Vec<Logged> {
         history.push(Logged {
             start_ms,
             took_ms: *free_ms - start_ms,
-            is_success: draw(3, 20) > 0,
+            outcome: match draw(3, 30) {
+                0 => Outcome::ApplicationError,
+                1 => Outcome::OtherFailure,
+                _ => Outcome::Success,
+            },
             server,
         });
     }
@@ -215,7 +246,7 @@ fn read_history(text: &str, config: TraceConfig) -> Vec<Logged> {
     let convert = |request: &crate::request::Request| Logged {
         start_ms: request.arrived_ns.cast_unsigned() / MILLISECOND,
         took_ms: request.logged_ns / MILLISECOND,
-        is_success: request.is_success,
+        outcome: request.outcome,
         server: u64::from(request.server != requests[0].server),
     };
     requests.iter().map(convert).collect()
@@ -278,6 +309,12 @@ proptest! {
 
             let mut read = read_history(&text, configure(format));
             read.sort_unstable();
+            // A load generator names no servers.
+            let mut history = history.clone();
+            if !template.contains("<n>") {
+                history.iter_mut().for_each(|request| request.server = 0);
+                history.sort_unstable();
+            }
             prop_assert!(read == history, "{template}: {:?}", read.iter().zip(&history).find(|(a, b)| a != b));
         }
     }

@@ -92,7 +92,7 @@ fn read_in_order(
         let mut cells = [None, None, None];
         match log
             .syntax
-            .select(record, &selection, &mut scratch, &mut cells)
+            .select(record, &selection, &mut scratch, &mut cells, |_, _| {})
         {
             Ok(()) => {}
             Err(ParseError::Bad(reason)) => return Err(error(reason.to_string())),

@@ -59,16 +59,15 @@ fn every_format_yields_the_same_requests() {
         ("Envoy", MILLISECOND, true),
         ("Envoy", MILLISECOND, true),
         ("NGINX", SECOND, true),
-        ("JSON", MILLISECOND, false),
+        ("pino", MILLISECOND, false),
         ("JSON", MICROSECOND, false),
     ];
 
     for (Sample { title, lines }, (name, resolution_ns, has_server)) in
         samples().iter().zip(formats)
     {
-        // Nothing in a log of pino says that `responseTime` is in milliseconds.
-        let config = with_unit((title == "json_pino").then_some(MILLISECOND));
-        let log = detect(lines, &config).unwrap_or_else(|error| panic!("{title}: {error}"));
+        let log = detect(lines, &TraceConfig::default())
+            .unwrap_or_else(|error| panic!("{title}: {error}"));
         assert_eq!(
             (&*log.layout().format, log.resolution_ns),
             (name, resolution_ns),
@@ -130,7 +129,6 @@ fn describe(log: &LogFormat, line: &str) -> String {
         Err(ParseError::Bad(reason)) => format!("error: {reason}"),
         Err(ParseError::AmbiguousNumber(field)) => format!("comma in {field}"),
         Err(ParseError::OtherPrefix) => "other prefix".to_owned(),
-        Err(ParseError::MissingPath(_)) => "missing path".to_owned(),
         Ok(None) => "no request".to_owned(),
         Ok(Some(description)) => description,
     }
@@ -192,14 +190,14 @@ fn a_refusal_names_the_key_or_the_command_that_resolves_it() {
         ("t_ms,took_ms,status\n1,5,fine", "status=FIELD"),
         (
             "timestamp,Requests\n1795514400,5\n1795514401,6\n1795514402,5",
-            "series=Requests/s",
+            "series=Requests/row",
         ),
         (
             r#"{"t_ms":1,"http":{"elapsed_ms":50},"db":{"duration_ms":3}}"#,
             "service_time=http.elapsed_ms",
         ),
         (
-            &format!(r#"{CONSOLE}{{"duration": 0.031, "status": 200}}"#),
+            &format!(r#"{CONSOLE}{{"host": "shop:443", "duration": 0.031, "status": 200}}"#),
             "format json",
         ),
         (

@@ -58,6 +58,7 @@ impl Series {
             peaks: Peaks::of_series(curve.list_steps(), end_ns, |ns| curve.find_busiest_ns(ns)),
             mean_service_ns: None,
             failures: 0,
+            other_failures: 0,
             fleet: LoggedFleet::default(),
             speeds: Speeds::default(),
             classes: vec![LoggedClass::default(); config.layout.class_paths.len()],

@@ -209,10 +209,35 @@ fn a_rate_of_only_some_outcomes_is_not_the_traffic() {
 #[test]
 fn an_unclear_or_invalid_series_is_refused() {
     for (names, values, key, expected) in [
-        ("Value", "5|7|6", "", "series=Value/s"),
+        ("Value", "5|7|6", "", "series=Value/row"),
+        ("Value", "5|7.5|6", "", "series=Value/s"),
+        (
+            "{pod=\"web-1\"}",
+            "5|7|6",
+            "",
+            "does not count all requests",
+        ),
+        (
+            "{instance=~'web:80'}",
+            "5 req/s|7 req/s|6 req/s",
+            "",
+            "does not count all requests",
+        ),
+        (
+            "sum(rate(x{http_method='GET'}[1m]))",
+            "5|7|6",
+            "",
+            "does not count all requests",
+        ),
+        (
+            "max by (job) (rate(x[1m]))",
+            "5|7|6",
+            "",
+            "does not count all requests",
+        ),
         ("Value", "5|7|6", "Value", "has no unit"),
         ("Value", "5|7|6", "Value/day", "no field `Value/day`"),
-        ("requests", "5|7|6", "", "series=requests/s"),
+        ("requests", "5|7|6", "", "series=requests/row"),
         ("count", "5.5|7|6", "", "series=count/s"),
         ("count", "5|6|8", "", "running total"),
         ("p99", "5 ms|7 ms|6 ms", "", "names no request rate"),

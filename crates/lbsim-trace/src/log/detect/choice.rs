@@ -15,10 +15,18 @@ const MIN_MARKED_SHARE: f64 = 0.01;
 pub struct Choice {
     /// The program, if it is known.
     pub program: Option<&'static Program>,
+    /// Whether only the name of one field suggests the program.
+    pub is_program_inferred: bool,
     /// The field of each part.
     pub fields: Fields,
     /// Whether the format says that the time is the start or the end of a request.
     pub stamp: Option<Stamp>,
+    /// See [`LogFormat::time_offsets`](crate::log::LogFormat::time_offsets).
+    pub time_offsets: Vec<Part>,
+    /// The same for the response time.
+    pub latency_offsets: Vec<Part>,
+    /// See [`CompiledFormat::is_time_vague`].
+    pub is_time_vague: bool,
     /// Whether the scenario has replaced the field of the time at the server.
     pub is_service_stated: bool,
 }
@@ -38,7 +46,14 @@ impl Choice {
             PATH.clone_into(&mut path.name);
         }
 
+        let find_offsets = |part| {
+            let variable = format.parts.iter().find(|variable| variable.part == part);
+            variable.map_or_default(|variable| variable.offsets.clone())
+        };
         Self {
+            time_offsets: find_offsets(Part::Time),
+            latency_offsets: find_offsets(Part::Latency),
+            is_time_vague: format.is_time_vague,
             program: Some(format.program),
             fields,
             stamp: format.stamp,
@@ -55,8 +70,8 @@ impl Choice {
                 .get(&Part::Marker)
                 .and_then(|name| find_named(sample, name));
             let values = column.into_iter().flat_map(Column::values);
-            let marked = values.filter(|value| value.starts_with(&program.marker_prefix));
-            program.marker_prefix.is_empty()
+            let marked = values.filter(|value| program.is_marker(value));
+            program.marker_prefixes.is_empty()
                 || marked.count() as f64 > MIN_MARKED_SHARE * sample.records().len() as f64
         };
         let names = sample.columns.iter().map(|column| column.name.as_str());
@@ -70,6 +85,7 @@ impl Choice {
         }
         Self {
             program: Some(program),
+            is_program_inferred: program.signatures.iter().all(|names| names.len() == 1),
             fields,
             ..Self::default()
         }

@@ -8,6 +8,7 @@ use super::choice::Choice;
 use super::names::find_named_columns;
 use super::sample::{Column, Sample};
 use crate::log::fields::Part;
+use crate::log::outcome::is_regular;
 use crate::log::values::parse_status;
 
 /// Only this many of the most reliable names of a duration, and of a status, are tried. That bounds the work.
@@ -16,12 +17,12 @@ const MAX_CANDIDATES: usize = 20;
 /// Removes the lines of other events from `sample`, so that they supply no field.
 ///
 /// In the log of an application, a request is a line with the duration and the status that share the most lines. That
-/// holds only if some status is a 2xx, because some loggers give only errors a status. If the log has only durations or
+/// holds only if some status is below 400, because some loggers give only errors a status. If the log has only durations or
 /// only statuses, a request is a line with one of these.
 pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &TraceConfig) {
     if let (Some(marker), Some(program)) = (&choice.fields[Part::Marker], choice.program) {
         let cells = sample.column(marker).cells.iter();
-        let marked = cells.filter(|(_, text)| text.starts_with(&program.marker_prefix));
+        let marked = cells.filter(|(_, text)| program.is_marker(text));
         sample.keep(&marked.map(|(line, _)| *line).collect());
     }
     if !sample.syntax.has_events() {
@@ -52,7 +53,7 @@ pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &Trac
     let durations = list_candidates(chosen_duration, Part::is_main_duration);
     let mut statuses = list_candidates(chosen_status, |part| part == Part::Status);
     let has_status = config.layout.status != TraceField::Off;
-    statuses.retain(|index| has_status && has_2xx(&sample.columns[*index]));
+    statuses.retain(|index| has_status && has_regular_status(&sample.columns[*index]));
 
     let mut best = None;
     let mut lines = BTreeSet::new();
@@ -96,9 +97,7 @@ pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &Trac
     }
 }
 
-/// Returns whether some value of `statuses` is a 2xx.
-pub fn has_2xx(statuses: &Column) -> bool {
-    statuses
-        .values()
-        .any(|status| matches!(parse_status(status), Some(200..300)))
+/// Returns whether some value of `statuses` is an HTTP status below 400.
+pub fn has_regular_status(statuses: &Column) -> bool {
+    statuses.values().filter_map(parse_status).any(is_regular)
 }

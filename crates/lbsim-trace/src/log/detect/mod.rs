@@ -1,13 +1,13 @@
 //! Decides how a file is read, from its first lines and from the keys of the scenario.
 //!
 //! What the user states comes first, then the format of a known program, then the names of the fields, and last the
-//! three assumptions for a web server's log. If none of them decides, the file is refused with the key that would.
+//! only field that can hold a part, or the three assumptions for a web server's log. If none of them decides, the file is refused with the key that would.
 
 mod choice;
 mod commas;
 mod events;
-mod k6;
 mod names;
+mod only_field;
 mod refusals;
 mod sample;
 mod series;
@@ -24,6 +24,7 @@ use std::sync::LazyLock;
 use sim_core::UserError;
 use sim_core::config::{TraceConfig, TraceField};
 use sim_core::model::trace::Stamp;
+use sim_core::util::time::SECOND;
 
 use self::choice::Choice;
 use self::sample::Sample;
@@ -40,8 +41,6 @@ pub fn detect(head: &str, config: &TraceConfig) -> Result<LogFormat, UserError> 
     let detected = refusals::refuse_json_array(head, &config.file).and_then(|()| {
         let (syntax, format) = syntax::choose(head, config)?;
         let mut sample = Sample::new(head, syntax, &config.file);
-        k6::refuse_several_metrics(&sample)?;
-
         let choice = choose_fields(&mut sample, format, config)?;
         complete(&sample, choice, config)
     });
@@ -71,6 +70,8 @@ fn choose_fields(
     if sample.syntax.is_text() {
         unnamed::assign(&mut choice, sample, config)?;
     } else {
+        refusals::refuse_lines_in_a_field(&choice, sample)?;
+        only_field::assign(&mut choice, sample, config);
         names::refuse_invalid_values(&choice, sample, config)?;
     }
 
@@ -101,11 +102,11 @@ fn complete(
     if !choice.fields.has(Part::Time) {
         return Err(refusals::no_time_field(sample));
     }
-    if !choice.fields.has(Part::Latency) && !choice.fields.has(Part::Service) {
-        refusals::refuse_lines_in_a_field(sample, config)?;
-    }
 
     let known_stamp = timestamps::find_known_stamp(&choice, config);
+    let is_stamp_inferred = choice.is_program_inferred
+        && timestamps::find_stated_stamp(&choice, config).is_none()
+        && known_stamp.is_some();
     let has_service_times = config.service_time != TraceField::Off;
     // If a timestamp marks the end of a request, it takes the duration to find the arrival.
     let needs_durations = has_service_times || known_stamp == Some(Stamp::End);
@@ -125,11 +126,13 @@ fn complete(
 
     let is_proxy = choice
         .program
-        .is_some_and(|program| !program.is_load_generator);
+        .is_some_and(|program| !program.is_load_generator && !program.is_application);
     let column = |part: Part| fields[part].as_ref().map(|field| sample.column(field));
     let has_addresses = column(Part::Server).is_some_and(servers::are_addresses);
     let has_prefix = matches!(sample.syntax, Syntax::Json { has_prefix: true });
     let is_from_application = is_from_application(sample, choice.program);
+    let zero_statuses =
+        column(Part::Status).filter(|it| !is_proxy && !events::has_regular_status(it));
     let first_record = sample.first_record().unwrap_or_default();
     Ok(LogFormat {
         program,
@@ -140,12 +143,18 @@ fn complete(
             .collect(),
         stamp,
         stamp_source,
-        resolution_ns: times.resolution_ns,
+        is_stamp_inferred: is_stamp_inferred && fields.main_duration().is_some(),
+        time_offsets: choice.time_offsets,
+        latency_offsets: choice.latency_offsets,
+        resolution_ns: times
+            .resolution_ns
+            .max(if choice.is_time_vague { SECOND } else { 0 }),
         date_order: times.date_order,
         is_date_order_open: times.is_date_order_open,
         is_from_proxy: is_proxy || has_addresses || units::has_names_in_seconds(sample),
-        is_zero_success: !is_proxy
-            && column(Part::Status).is_some_and(|statuses| !events::has_2xx(statuses)),
+        is_zero_success: zero_statuses.is_some(),
+        is_grpc: zero_statuses
+            .is_some_and(|it| it.values().any(|code| matches!(code, "0" | "0.0"))),
         is_from_application,
         has_error_events: is_from_application && config.layout.status != TraceField::Off,
         key,
@@ -159,9 +168,9 @@ fn complete(
     })
 }
 
-/// Returns whether no known `program` has written `sample`, and its lines can describe more than requests.
+/// Returns whether no known `program` other than an application has written `sample`, and its lines can describe more than requests.
 fn is_from_application(sample: &Sample<'_>, program: Option<&Program>) -> bool {
-    program.is_none() && sample.syntax.has_events()
+    program.is_none_or(|program| program.is_application) && sample.syntax.has_events()
 }
 
 /// Finds where the lines name their backend, if they do.

@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use sim_core::UserError;
-use sim_core::config::{TraceConfig, TraceField};
 use sim_core::model::trace::TRACE_KEY;
 use sim_core::util::format::shell_quote_path;
 
+use super::choice::Choice;
+use super::names::values_fit;
 use super::sample::{Column, Sample};
 use super::units;
+use crate::log::fields::Part;
 use crate::log::records::Syntax;
 
 /// Fails if `head`, the start of `file`, begins an array of JSON objects. The error gives the command that
@@ -30,42 +32,44 @@ pub fn refuse_json_array(head: &str, file: &str) -> Result<(), UserError> {
     Err(UserError::new("the file is a JSON array, but lbsim reads JSON lines").with_help(help))
 }
 
-/// Fails if the service times are needed, and a field of a table or of JSON holds whole lines of another log.
-pub fn refuse_lines_in_a_field(sample: &Sample<'_>, config: &TraceConfig) -> Result<(), UserError> {
-    let is_line = |value: &str| {
-        let has_request = value.contains(" HTTP/")
-            && value.split(' ').count() > "GET / HTTP/1.1".split(' ').count();
-        has_request || value.starts_with("{\"")
+/// Fails if a field of a table or of JSON holds whole lines of another log, and `choice` has neither a duration nor a status.
+/// Every line would then count as a request, including those of other events.
+pub fn refuse_lines_in_a_field(choice: &Choice, sample: &Sample<'_>) -> Result<(), UserError> {
+    /// In fewer of the lines, a request is only quoted by a message.
+    const MIN_SHARE: f64 = 0.01;
+
+    let is_access_line = |value: &&str| {
+        value.contains(" HTTP/") && value.split(' ').count() > "GET / HTTP/1.1".split(' ').count()
     };
-    let column = sample
+    let has_lines = |column: &&Column| {
+        column.values().filter(is_access_line).count() as f64
+            > MIN_SHARE * sample.records().len() as f64
+            || column.holds_for_most(|value| value.starts_with("{\""))
+    };
+    let has_own_fields = choice.fields.main_duration().is_some() || choice.fields.has(Part::Status);
+    let Some(column) = sample
         .columns
         .iter()
-        .find(|column| column.holds_for_most(is_line));
-    let Some(column) =
-        column.filter(|_| config.service_time == TraceField::Detected && !sample.syntax.is_text())
+        .find(has_lines)
+        .filter(|_| !has_own_fields)
     else {
         return Ok(());
     };
 
     let name = column.name.escape_debug();
-    Err(sample
-        .error_at(
-            column,
-            format!(
-                "the field `{name}` holds whole lines of a log, and no other field has a duration"
-            ),
-        )
-        .with_help("save only that field, without quotes, and replay the new file")
-        .with_help(format!(
-            "or replay only the arrivals: --set {TRACE_KEY}.service_time=off"
-        )))
+    let problem =
+        format!("the field `{name}` holds whole lines of a log, and no other field has a duration");
+    let help = "save only that field, without quotes, and replay the new file";
+    Err(sample.error_at(column, problem).with_help(help))
 }
 
 /// Creates the error for a `sample` in which the field of the time is not found.
 pub fn no_time_field(sample: &Sample<'_>) -> UserError {
     let error = UserError::new("no field with the time of a request was found");
     let has_times = |column: &Column| {
-        column.cells.len() * 2 > sample.records().len() && units::are_calendar_times(column)
+        column.cells.len() * 2 > sample.records().len()
+            && units::are_calendar_times(column)
+            && values_fit(Part::Time, column)
     };
     if matches!(sample.syntax, Syntax::Json { has_prefix: true })
         && !sample.columns.iter().any(has_times)

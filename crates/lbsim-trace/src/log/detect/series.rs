@@ -113,16 +113,20 @@ fn choose_rate<'s>(numbers: &[&'s Column]) -> Result<Candidate<'s>, UserError> {
         return Err(error.with_help("if each is a part of the traffic, export their sum"));
     }
 
-    match rates.pop() {
-        Some(rate) if rate_names::is_named_as_other_quantity(&rate.column.name) => {
-            let problem = "the name of the rate says that it does not count all requests";
-            Err(UserError::new(problem)
-                .with_help("export the rate of all requests, whatever their status is")
-                .with_help(format!(
-                    "if this is that rate: {}",
-                    offer_field(rate.column)
-                )))
-        }
+    let rate = rates.pop();
+    let only = rate
+        .as_ref()
+        .map(|rate| rate.column)
+        .or((numbers.len() == 1).then(|| numbers[0]));
+    if let Some(column) = only.filter(|column| rate_names::is_named_as_other_quantity(&column.name))
+    {
+        let problem = "the name of the rate says that it does not count all requests";
+        return Err(UserError::new(problem)
+            .with_help("export the sum of all requests, whatever their status, their method and their pod is")
+            .with_help(format!("if this is that rate: {}", offer_field(column))));
+    }
+
+    match rate {
         Some(rate) => Ok(rate),
         None => {
             let mut columns = numbers.to_vec();
@@ -155,11 +159,15 @@ fn find_stated<'s>(stated: &str, sample: &'s Sample<'_>) -> Result<Candidate<'s>
 /// Returns `column` with its unit, if its name or its values show one.
 fn read_unit(column: &Column) -> Option<Candidate<'_>> {
     let per_ns = find_period_ns(column);
-    let is_whole = |value| parse_rate(value).is_none_or(|rate| rate.requests.fract() == 0.0);
     let is_count = rate_names::is_named_as_count(&column.name)
-        && column.values().all(is_whole)
+        && has_whole_numbers(column)
         && !is_counter(column);
     (per_ns.is_some() || is_count).then_some(Candidate { column, per_ns })
+}
+
+fn has_whole_numbers(column: &Column) -> bool {
+    let mut rates = column.values().filter_map(parse_rate);
+    rates.all(|rate| rate.requests.fract() == 0.0)
 }
 
 /// Returns the time to which the values of `column` refer. Returns `None` if its name and its values disagree.
@@ -206,7 +214,7 @@ fn ask_for_rate(problem: &str, columns: &[&Column]) -> UserError {
     let mut error = UserError::new(problem).with_help(help);
     if lacks_unit {
         error = error.with_help(
-            "for another unit than /s, write /min, /h, or /row for the requests of each row",
+            "check the unit, which can be /s, /min, /h, or /row for the requests of each row",
         );
     }
     if lacks_unit && columns.iter().all(|column| is_counter(column)) {
@@ -221,6 +229,8 @@ fn offer_field(column: &Column) -> String {
     let name = column.name.replace(char::is_control, "?");
     let unit = if read_unit(column).is_some() {
         ""
+    } else if has_whole_numbers(column) {
+        "/row"
     } else {
         "/s"
     };

@@ -34,6 +34,8 @@ pub fn assign(
         choice.is_service_stated |= part == Part::Service && is_other;
         if part == Part::Time && is_other {
             choice.stamp = None;
+            choice.time_offsets.clear();
+            choice.is_time_vague = false;
             choice.fields[Part::Fraction] = None;
             choice.fields[Part::End] = None;
         }

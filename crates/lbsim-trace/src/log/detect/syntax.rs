@@ -1,5 +1,7 @@
 //! Chooses the syntax of a file, by a vote of its first lines.
 
+use std::collections::BTreeSet;
+
 use sim_core::UserError;
 use sim_core::config::TraceConfig;
 use sim_core::model::trace::TRACE_KEY;
@@ -9,9 +11,11 @@ use super::choice::find_program;
 use super::refusals::{ask_for_format, no_such_field};
 use super::sample::may_be_request;
 use crate::log::fields::{
-    CompiledFormat, Part, built_in_formats, compile_stated_format, find_meaning, programs,
+    CompiledFormat, Part, built_in_formats, compile_header_format, compile_stated_format,
+    find_meaning, programs,
 };
-use crate::log::records::{Place, Syntax, Table, TimestampStyle, trim_line};
+use crate::log::records::{Place, Syntax, Table, TimestampStyle, trim_line, words};
+use crate::log::values::{DateOrder, parse_stamp};
 
 /// The number of lines that vote.
 const VOTING_LINES: usize = 1_000;
@@ -42,7 +46,12 @@ pub fn choose(
         check_matches(&format, &lines, numbers[0], &config.file)?;
         return Ok((with_pattern(&format, &lines), Some(format)));
     }
-    if let Some(table) = find_table(head, config) {
+    if let Some(format) = lines.iter().find_map(|line| compile_header_format(line))
+        && check_matches(&format, &lines, numbers[0], &config.file).is_ok()
+    {
+        return Ok((with_pattern(&format, &lines), Some(format)));
+    }
+    if let Some(table) = find_table(head, |name| is_name_of_time(name, config)) {
         return Ok((Syntax::Table(table), None));
     }
 
@@ -57,8 +66,18 @@ pub fn choose(
         return Ok((syntax, None));
     }
 
+    let above_dates = list_words_above_dates(&lines);
+    if let Some(table) = find_table(head, |name| above_dates.contains(name)) {
+        return Ok((Syntax::Table(table), None));
+    }
+
+    let has_time = |line: &&&str| !words::list_cells(line, TimestampStyle::Bare).is_empty();
     Err(match &config.time {
         Some(name) => no_such_field(name, "time"),
+        None if lines.iter().filter(has_time).count() * 2 > lines.len() => ask_for_format(
+            UserError::new("no field with the status of a request was found")
+                .with_note("in a text log, a status needs a name, as in `status=200`, or follows the request in quotes"),
+        ),
         None => ask_for_format(
             UserError::new("no field with the time of a request was found")
                 .with_note("in a text log, a request needs a status, and its time must be a word of its own, as in `2026-11-24T10:00:00Z status=200`"),
@@ -69,18 +88,39 @@ pub fn choose(
     })
 }
 
-/// Returns the table in `head`, if a line near its start names a column of times.
-fn find_table(head: &str, config: &TraceConfig) -> Option<Table> {
-    let is_time = |name: &str| {
-        if let Some(stated) = &config.time {
-            return stated.eq_ignore_ascii_case(name);
+/// Returns whether a column with this `name` holds the times.
+fn is_name_of_time(name: &str, config: &TraceConfig) -> bool {
+    if let Some(stated) = &config.time {
+        return stated.eq_ignore_ascii_case(name);
+    }
+    let mut own_names = programs()
+        .iter()
+        .filter_map(|program| program.fields.get(&Part::Time));
+    own_names.any(|own| own.eq_ignore_ascii_case(name))
+        || find_meaning(name).is_some_and(|meaning| meaning.part == Part::Time)
+}
+
+/// Lists the cells without a digit that have a date below them, if `lines` are split like the rows of a table.
+fn list_words_above_dates(lines: &[&str]) -> BTreeSet<String> {
+    let mut words = BTreeSet::new();
+    for separator in *b",;\t|" {
+        let [mut upper, mut lower] = [separator; 2].map(Splitter::new);
+        for [above, below] in lines.array_windows() {
+            for (word, date) in upper.split(above).cells().zip(lower.split(below).cells()) {
+                let is_valid = |order: &DateOrder| parse_stamp(date, None, *order).is_some();
+                if !word.contains(|c: char| c.is_ascii_digit())
+                    && DateOrder::BOTH.iter().any(is_valid)
+                {
+                    words.insert(word.to_owned());
+                }
+            }
         }
-        let mut own_names = programs()
-            .iter()
-            .filter_map(|program| program.fields.get(&Part::Time));
-        own_names.any(|own| own.eq_ignore_ascii_case(name))
-            || find_meaning(name).is_some_and(|meaning| meaning.part == Part::Time)
-    };
+    }
+    words
+}
+
+/// Returns the table in `head`, if a line near its start has a name that `is_time`.
+fn find_table(head: &str, is_time: impl Fn(&str) -> bool) -> Option<Table> {
     let header = Header::find(head, is_time)?;
 
     // A request such as `GET /?fields=id,time` is no header, and neither is a message above JSON.
@@ -142,7 +182,7 @@ fn has_known_pairs(cells: &[(Place, String)]) -> bool {
         Place::Pair(name) => Some(name.as_str()),
         _ => None,
     });
-    find_program(names, |program| program.marker_prefix.is_empty()).is_some()
+    find_program(names, |program| program.marker_prefixes.is_empty()).is_some()
 }
 
 /// Returns the built-in format that fits `lines` best, and how many it fits.

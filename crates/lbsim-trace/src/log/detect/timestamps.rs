@@ -25,13 +25,15 @@ pub struct Timestamps {
 }
 
 /// Returns whether the time is the start or the end of a request, if a key, a name or a format says so.
-pub fn find_known_stamp(choice: &Choice, config: &TraceConfig) -> Option<Stamp> {
+pub fn find_stated_stamp(choice: &Choice, config: &TraceConfig) -> Option<Stamp> {
     let time = choice.fields[Part::Time].as_ref()?;
     let by_name = find_meaning(&time.name).and_then(|meaning| meaning.stamp);
-    let by_program = choice
-        .program
-        .and_then(|program| Stamp::named(&program.stamp));
-    config.stamp.or(choice.stamp).or(by_name).or(by_program)
+    config.stamp.or(choice.stamp).or(by_name)
+}
+
+/// Like [`find_stated_stamp`], but also follows the convention of the program.
+pub fn find_known_stamp(choice: &Choice, config: &TraceConfig) -> Option<Stamp> {
+    find_stated_stamp(choice, config).or_else(|| Stamp::named(&choice.program?.stamp))
 }
 
 /// Returns the `known` reading of the time, or else the usual one, which the requests may still overrule.

@@ -7,7 +7,7 @@ use sim_core::util::table::NumberStyle;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use super::sample::{Column, Sample};
-use crate::log::fields::{Part, Program, find_meaning, normalize_name};
+use crate::log::fields::{Part, Program, find_meaning, find_unit_in_name, normalize_name};
 use crate::log::format::{Field, Fields};
 use crate::log::values::{is_date, is_number, parse_duration, unit, unix_time_unit};
 
@@ -165,7 +165,7 @@ fn detect(field: &Field, sample: &Sample<'_>, program: &Program) -> Unit {
         return Unit::Of(ns);
     }
     if !sample.syntax.is_text() {
-        return Unit::Unknown;
+        return find_unit_in_template(column, sample).map_or(Unit::Unknown, Unit::Of);
     }
 
     // The times of one line have the same unit.
@@ -208,10 +208,30 @@ fn find_stated_unit(column: &Column, program: &Program) -> Option<Nanos> {
     // that Caddy is configured for another unit.
     let is_plausible = |unit_ns: &Nanos| *unit_ns != SECOND || has_decimals(column);
     let implied_ns = find_meaning(&column.name).and_then(|meaning| meaning.unit_ns);
-    let (_, suffix_ns) = normalize_name(&column.name);
-    suffix_ns
+    find_unit_in_name(&column.name)
         .or(implied_ns.filter(is_plausible))
         .or(unit(&program.unit).filter(is_plausible))
+}
+
+/// Returns the unit that follows the name of `column` in a template of Serilog, as in `{Elapsed:0.0000} ms`.
+fn find_unit_in_template(column: &Column, sample: &Sample<'_>) -> Option<Nanos> {
+    let placeholder = format!("{{{}", column.name.rsplit('.').next()?);
+    sample
+        .columns
+        .iter()
+        .flat_map(Column::values)
+        .find_map(|text| {
+            let (_, rest) = text.split_once(&placeholder)?;
+            let (_, after) = rest
+                .split_once('}')
+                .filter(|_| rest.starts_with(['}', ':']))?;
+            unit(
+                after
+                    .trim_start()
+                    .split(|c: char| !c.is_alphabetic())
+                    .next()?,
+            )
+        })
 }
 
 /// Returns whether some value has decimals. A comma counts, so that the error is about the comma and not the unit.

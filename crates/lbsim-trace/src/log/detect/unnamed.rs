@@ -173,8 +173,13 @@ fn assign_other_number(
             Ok(())
         }
         _ => {
-            let error = UserError::new("no field with the duration of a request was found")
+            let mut error = UserError::new("no field with the duration of a request was found")
                 .with_note("a number without a name needs three decimals to count as a duration");
+            if numbers.len() == 1 {
+                error = error.with_help(format!(
+                    "if it is the only other number, state its unit, such as ms or us:\n    --set {TRACE_KEY}.service_time_unit=UNIT"
+                ));
+            }
             Err(ask_for_duration(error).with_help(format!(
                 "or replay only the arrivals: --set {TRACE_KEY}.service_time=off"
             )))

@@ -9,19 +9,15 @@ use sim_core::model::trace::Stamp;
 use sim_core::util::time::Nanos;
 
 use super::bad_line::{BadLine, ParseError, ValueKind};
+use super::census::Kind;
 use super::fields::Part;
-use super::format::{Field, LogFormat};
-use super::records::{self, Place, Scratch, json};
+use super::format::LogFormat;
+use super::outcome::{Outcome, STATUS_OK, STATUS_TOO_MANY_REQUESTS, convert_grpc_code};
+use super::records::{self, Scratch, json};
 use super::values::{self, NO_RESPONSE, is_placeholder, is_proxy_itself, last_attempt};
-
-/// The status of a successful request whose line has no HTTP status.
-const STATUS_OK: u16 = 200;
 
 /// The status of a WebSocket, which lasts as long as its user stays, and occupies no worker meanwhile.
 const STATUS_UPGRADE: u16 = 101;
-
-/// The status with which a server sheds load, or a proxy enforces a rate limit.
-const STATUS_TOO_MANY_REQUESTS: u16 = 429;
 
 /// The statuses with which a proxy responds if it cannot reach a server.
 const STATUSES_UNREACHABLE: [u16; 2] = [502, 503];
@@ -44,6 +40,8 @@ pub struct Entry<'a> {
     pub is_time_without_server: bool,
     /// The HTTP status code, or 0 if there was no response.
     pub status: u16,
+    /// The kind of the line, in the log of an application.
+    pub kind: Kind,
     /// The cell of each [`Part`].
     cells: [Option<Cow<'a, str>>; Part::COUNT],
 }
@@ -70,6 +68,7 @@ impl LogFormat {
             at_server_ns: None,
             is_time_without_server: false,
             status: STATUS_OK,
+            kind: Kind::default(),
             cells: Default::default(),
         };
         match entry.read(record, scratch) {
@@ -122,17 +121,34 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Returns whether the request got a complete response other than a 429 or a 5xx. The duration of any
-    /// other request may only reflect a timeout or a rejection. NGINX logs 499 if the client disconnects.
-    pub const fn is_success(&self) -> bool {
-        matches!(self.status, 100..=498) && self.status != STATUS_TOO_MANY_REQUESTS
+    /// Returns how the request has ended.
+    pub fn outcome(&self) -> Outcome {
+        Outcome::new(
+            self.status,
+            self.text(Part::Success).eq_ignore_ascii_case("false"),
+        )
+    }
+
+    /// Returns whether the request has succeeded.
+    pub fn is_success(&self) -> bool {
+        self.outcome() == Outcome::Success
     }
 
     /// Fills in this entry from `record`. Returns whether that is a request to a server.
     fn read(&mut self, record: &'a str, scratch: &'a mut Scratch) -> Result<bool, ParseError> {
         let log = self.log;
-        log.syntax
-            .select(record, &log.selection, scratch, &mut self.cells)?;
+        let add_to_kind = |name: &str, value: &str| {
+            if log.is_from_application {
+                self.kind.add_field(name, value);
+            }
+        };
+        log.syntax.select(
+            record,
+            &log.selection,
+            scratch,
+            &mut self.cells,
+            add_to_kind,
+        )?;
         let names_proxy = is_proxy_itself(self.text(Part::Server));
         for (slot, _) in &log.selection {
             let Some(cell) = &mut self.cells[*slot] else {
@@ -177,9 +193,8 @@ impl<'a> Entry<'a> {
         }
 
         self.set_times(stamp_ns, latency_ns, service_ns)?;
-        if let Some(field) = self.find_missing_path() {
-            return Err(ParseError::MissingPath(field.name.clone()));
-        }
+        self.kind.is_2xx = matches!(self.status, 200..300);
+        self.kind.has_path = self.cells[Part::Path as usize].is_some();
         Ok(true)
     }
 
@@ -189,9 +204,7 @@ impl<'a> Entry<'a> {
             fields, program, ..
         } = self.log;
         let marker = self.text(Part::Marker);
-        if fields.has(Part::Marker)
-            && (marker.is_empty() || !marker.starts_with(&program.marker_prefix))
-        {
+        if fields.has(Part::Marker) && (marker.is_empty() || !program.is_marker(marker)) {
             return Ok(false);
         }
 
@@ -222,24 +235,19 @@ impl<'a> Entry<'a> {
         Ok(has_value || !has_field)
     }
 
-    /// Returns the field of the path, if the line is from an application's log and lacks that field.
-    fn find_missing_path(&self) -> Option<&Field> {
-        let field = self.log.fields[Part::Path].as_ref()?;
-        let is_missing = self.cells[Part::Path as usize].is_none()
-            && matches!(field.place, Place::Key(_) | Place::Pair(_))
-            && self.log.is_from_application;
-        is_missing.then_some(field)
-    }
-
     fn parse_status(&self) -> Result<u16, BadLine> {
-        let success = self.text(Part::Success);
         let status = match self.text(Part::Status) {
-            _ if success.eq_ignore_ascii_case("false") => NO_RESPONSE,
             _ if !self.log.fields.has(Part::Status) => STATUS_OK,
             "" | "0" | "0.0" if self.log.is_zero_success => STATUS_OK,
             "" | "false" | "False" | "FALSE" => NO_RESPONSE,
             "true" | "True" | "TRUE" => STATUS_OK,
-            text => values::parse_status(text).ok_or_else(|| self.invalid_value(Part::Status))?,
+            text => match values::parse_status(text) {
+                Some(code) if self.log.is_grpc && code != NO_RESPONSE => convert_grpc_code(code),
+                Some(status) => status,
+                // A load generator can write the cause of a failure in place of a status.
+                None if !self.is_success() => NO_RESPONSE,
+                None => return Err(self.invalid_value(Part::Status)),
+            },
         };
         Ok(status)
     }
@@ -318,7 +326,14 @@ impl<'a> Entry<'a> {
         latency_ns: Option<Nanos>,
         service_ns: Option<Nanos>,
     ) -> Result<(), ParseError> {
-        let receiving_ns = self.parse_duration(Part::Receiving)?.unwrap_or(0);
+        let add_up = |parts: &[Part]| -> Result<Nanos, ParseError> {
+            let durations_ns = parts
+                .iter()
+                .map(|part| Ok(self.parse_duration(*part)?.unwrap_or(0)));
+            durations_ns.sum()
+        };
+        let time_offset_ns = add_up(&self.log.time_offsets)?;
+        let latency_offset_ns = add_up(&self.log.latency_offsets)?;
         let mut waited_ns = self.parse_duration(Part::Waited)?.unwrap_or(0);
         // HAProxy's time to connect includes the failed attempts, and the pauses between them.
         if !matches!(self.text(Part::Retries), "" | "0" | "+0") {
@@ -330,7 +345,7 @@ impl<'a> Entry<'a> {
         }
 
         // The request counts only from the time at which the client has finished sending it.
-        self.took_ns = latency_ns.map(|ns| ns.saturating_sub(receiving_ns));
+        self.took_ns = latency_ns.map(|ns| ns.saturating_sub(latency_offset_ns));
 
         // NGINX lists the server of each attempt, and its response time covers all attempts.
         let servers = self.text(Part::Server);
@@ -349,7 +364,7 @@ impl<'a> Entry<'a> {
         }
 
         self.arrived_ns = match self.log.stamp {
-            Stamp::Start => stamp_ns.saturating_add_unsigned(receiving_ns),
+            Stamp::Start => stamp_ns.saturating_add_unsigned(time_offset_ns),
             Stamp::End => {
                 stamp_ns.saturating_sub_unsigned(self.took_ns.or(service_ns).unwrap_or(0))
             }

@@ -18,6 +18,15 @@ pub fn unwrap(pasted: &str) -> (String, Option<&'static Program>) {
                 .skip(1)
                 .skip_while(|text| text.starts_with("escape="));
             strings.map(String::as_str).collect()
+        } else if let Some((first, block)) = pasted.split_once('\n')
+            && first
+                .trim_end()
+                .trim_end_matches(['-', '+'])
+                .ends_with(['|', '>'])
+            && rest.first().is_some_and(|indicator| indicator.len() <= 2)
+        {
+            // YAML has the text of a block in the following lines.
+            Vec::from_iter(block.lines().map(str::trim)).join(" ")
         } else {
             rest.first().cloned().unwrap_or_default()
         };

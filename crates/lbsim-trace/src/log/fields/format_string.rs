@@ -21,6 +21,8 @@ pub struct CompiledFormat {
     pub parts: Vec<PartVariable>,
     /// Whether the timestamp is the start or the end of a request.
     pub stamp: Option<Stamp>,
+    /// Whether the timestamp can precede the arrival of a request by an unknown time.
+    pub is_time_vague: bool,
 }
 
 /// The variable that holds a part of a request.
@@ -32,6 +34,8 @@ pub struct PartVariable {
     pub index: usize,
     /// Its unit, if it is a duration.
     pub unit_ns: Option<Nanos>,
+    /// The durations between its start and the arrival of the request.
+    pub offsets: Vec<Part>,
 }
 
 /// A variable as a format string writes it.
@@ -51,7 +55,7 @@ pub fn built_in_formats() -> &'static [CompiledFormat] {
                 program
                     .formats
                     .iter()
-                    .map(|format| compile(format, program).expect("it has variables")),
+                    .map(|format| compile(format, format, program).expect("it has variables")),
             );
         }
         formats
@@ -66,13 +70,25 @@ pub fn compile_stated_format(pasted: &str) -> Option<CompiledFormat> {
     let candidates = programs()
         .iter()
         .filter(|other| program.map_or(other.accepts_format, |named| std::ptr::eq(named, *other)));
-    let compiled = candidates.filter_map(|program| compile(&format, program));
+    let compiled = candidates.filter_map(|program| compile(&format, pasted, program));
     let mut best = compiled.max_by_key(|format| format.parts.len())?;
     best.pattern.allows_tail = false;
     Some(best)
 }
 
-fn compile(format: &str, program: &'static Program) -> Option<CompiledFormat> {
+/// Compiles the format that a `line` such as `#Fields: date time` gives to the lines below it.
+pub fn compile_header_format(line: &str) -> Option<CompiledFormat> {
+    programs().iter().find_map(|program| {
+        let names = line
+            .strip_prefix(program.format_header.as_ref()?)?
+            .split_whitespace();
+        let format = Vec::from_iter(names.map(|name| format!("${{{name}}}"))).join(" ");
+        compile(&format, line, program).filter(|format| format.stamp.is_some())
+    })
+}
+
+/// Compiles the `format` string that was taken from the text `source`.
+fn compile(format: &str, source: &str, program: &'static Program) -> Option<CompiledFormat> {
     let mut format = format.trim_end().to_owned();
     for (name, text) in &program.macros {
         format = format.replace(name, text);
@@ -83,6 +99,7 @@ fn compile(format: &str, program: &'static Program) -> Option<CompiledFormat> {
     let is_present = |name: &String| written.iter().any(|other| other.names.contains(name));
     let entries: Vec<_> = written.iter().map(|one| find_known(one, program)).collect();
     let mut parts: Vec<PartVariable> = Vec::new();
+    let mut chosen: Vec<&KnownVariable> = Vec::new();
     let mut stamp = None;
     for known in &program.variables {
         let counts =
@@ -102,13 +119,29 @@ fn compile(format: &str, program: &'static Program) -> Option<CompiledFormat> {
         if let Some(label) = &known.label {
             variables[index].name.clone_from(label);
         }
-        let unit_ns = unit(known.unit.as_ref().unwrap_or(&program.unit));
+        let has_unit = known.unit_needs.is_empty()
+            || known
+                .unit_needs
+                .iter()
+                .any(|text| source.to_lowercase().contains(text));
         let is_duration = Part::DURATIONS.contains(&known.part) || known.part == Part::Fraction;
+        let unit_ns = unit(known.unit.as_ref().unwrap_or(&program.unit));
         parts.push(PartVariable {
             part: known.part,
             index,
-            unit_ns: unit_ns.filter(|_| is_duration),
+            unit_ns: unit_ns.filter(|_| is_duration && has_unit),
+            offsets: Vec::new(),
         });
+        chosen.push(known);
+    }
+
+    let mut is_time_vague = false;
+    for (variable, known) in parts.iter_mut().zip(&chosen) {
+        let has = |part: &Part| chosen.iter().any(|other| other.part == *part);
+        match known.offsets.iter().find(|offsets| has(&offsets[0])) {
+            Some(offsets) => variable.offsets.extend(offsets.iter().copied().filter(has)),
+            None => is_time_vague |= known.vague_with.iter().any(is_present),
+        }
     }
 
     (!variables.is_empty()).then(|| CompiledFormat {
@@ -116,6 +149,7 @@ fn compile(format: &str, program: &'static Program) -> Option<CompiledFormat> {
         pattern: Pattern::new(leading, variables),
         parts,
         stamp,
+        is_time_vague,
     })
 }
 
@@ -145,16 +179,15 @@ fn find_known(written: &Written, program: &'static Program) -> Option<&'static K
 fn describe(written: &Written, program: &'static Program) -> Variable {
     let name = written.names.concat();
     let known = find_known(written, program);
-    let shape = match known.map(|known| known.part) {
+    let usual_shape = match known.map(|known| known.part) {
         Some(Part::Time | Part::End) => Shape::Date,
         Some(Part::Fraction | Part::Retries | Part::Port) => Shape::Integer,
-        Some(Part::Latency | Part::Receiving | Part::Waited | Part::Connect | Part::Service) => {
-            Shape::Number
-        }
+        Some(part) if part == Part::Connect || Part::DURATIONS.contains(&part) => Shape::Number,
         Some(Part::Status) => Shape::Status,
         Some(Part::Client | Part::Server) => Shape::Address,
-        _ => program.shapes.get(&name).copied().unwrap_or_default(),
+        _ => Shape::Text,
     };
+    let shape = program.shapes.get(&name).copied().unwrap_or(usual_shape);
 
     // The name of a date can have its pattern, as in `%{%d/%b/%Y %T}t`.
     let pattern_spaces = if shape == Shape::Date {

@@ -8,9 +8,11 @@ pub mod rate_names;
 
 use serde::Deserialize;
 
-pub use format_string::{CompiledFormat, built_in_formats, compile_stated_format};
-pub use names::{Meaning, find_meaning, normalize_name, split_name};
-pub use programs::{Program, UnnamedTimes, programs};
+pub use format_string::{
+    CompiledFormat, built_in_formats, compile_header_format, compile_stated_format,
+};
+pub use names::{Meaning, find_meaning, find_unit_in_name, normalize_name, split_name};
+pub use programs::{Program, UnnamedTimes, find_duration_advice, programs};
 
 /// A property of a request that a log line can record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -24,9 +26,15 @@ pub enum Part {
     End,
     /// The response time at the load balancer.
     Latency,
-    /// The first part of the logged response time, in which the client still sends its request.
-    /// It does not count, because simulated clients are never slow.
+    /// The time in which the client has set up its connection.
+    Handshake,
+    /// The time for which the connection was idle before the request.
+    Idle,
+    /// The time in which the client still sends its request. The request arrives only after it, because simulated clients are
+    /// never slow.
     Receiving,
+    /// The sum of the previous three.
+    Setup,
     /// The part of the response time before the request was sent to a server.
     Waited,
     /// The time to connect to the server. It is negative or missing if no connection was made.
@@ -63,7 +71,15 @@ impl Part {
     pub const COUNT: usize = Self::Marker as usize + 1;
 
     /// The parts that are durations.
-    pub const DURATIONS: [Self; 4] = [Self::Latency, Self::Waited, Self::Service, Self::Receiving];
+    pub const DURATIONS: [Self; 7] = [
+        Self::Latency,
+        Self::Waited,
+        Self::Service,
+        Self::Handshake,
+        Self::Idle,
+        Self::Receiving,
+        Self::Setup,
+    ];
 
     /// Returns whether this part can give the service time.
     pub const fn is_main_duration(self) -> bool {

@@ -91,6 +91,12 @@ pub fn split_name(name: &str) -> Vec<String> {
     spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
+/// Returns the unit in which a field name ends, even if it has no other word.
+pub fn find_unit_in_name(name: &str) -> Option<Nanos> {
+    let (stem, suffix_ns) = normalize_name(name);
+    suffix_ns.or(unit(&stem).filter(|ns| *ns <= SECOND))
+}
+
 /// Returns a field name in lowercase without punctuation, and the unit in its suffix.
 /// `responseTime_ms` becomes `responsetime` in milliseconds.
 pub fn normalize_name(name: &str) -> (String, Option<Nanos>) {

@@ -31,6 +31,8 @@ pub struct Program {
     pub syntax: VariableSyntax,
     pub accepts_format: bool,
     pub formats: Vec<String>,
+    pub format_header: Option<String>,
+    pub duration_advice: Option<String>,
     pub macros: BTreeMap<String, String>,
     pub variables: Vec<KnownVariable>,
     pub shapes: BTreeMap<String, Shape>,
@@ -40,12 +42,27 @@ pub struct Program {
     pub unnamed_times: Option<UnnamedTimes>,
 
     pub is_load_generator: bool,
+    pub is_application: bool,
     pub truncates_to_ms: bool,
     pub service_ends_with_headers: bool,
     pub latency_includes_client: bool,
     pub websocket_status: Option<String>,
-    pub marker_prefix: String,
+    pub marker_prefixes: Vec<String>,
     pub other_format_marks: Vec<String>,
+}
+
+impl Program {
+    /// Returns whether a request can have this `text` as its part `marker`.
+    pub fn is_marker(&self, text: &str) -> bool {
+        let mut prefixes = self.marker_prefixes.iter();
+        self.marker_prefixes.is_empty() || prefixes.any(|prefix| text.starts_with(prefix))
+    }
+}
+
+/// Returns which variable the program with this `name` needs in its format to log the duration of a request.
+pub fn find_duration_advice(name: &str) -> Option<&'static str> {
+    let program = programs().iter().find(|program| program.name == name)?;
+    program.duration_advice.as_deref()
 }
 
 /// How a format string writes a variable.
@@ -77,6 +94,12 @@ pub struct KnownVariable {
     pub only_with: Option<String>,
     #[serde(default)]
     pub not_with: Vec<String>,
+    #[serde(default)]
+    pub unit_needs: Vec<String>,
+    #[serde(default)]
+    pub offsets: Vec<Vec<Part>>,
+    #[serde(default)]
+    pub vague_with: Vec<String>,
 }
 
 /// How a duration without a name is written in a log like that of a web server.

@@ -66,8 +66,8 @@ pub fn is_named_as_count(name: &str) -> bool {
     matches!(&*joined, "count" | "requestcount" | "requestscount")
 }
 
-/// Returns whether `name` is that of a rate that does not count all requests, such as `Failures/s`, `HTTP 500` or a
-/// query that selects requests by their status.
+/// Returns whether `name` is that of a rate that does not count all requests, such as `Failures/s`, `HTTP 500`, a mean
+/// over the pods, or a query that selects requests by their status, their method or their pod.
 pub fn is_named_as_other_quantity(name: &str) -> bool {
     let (name, labels) = split_labels(name);
     let words = split_name(&name);
@@ -85,8 +85,32 @@ pub fn is_named_as_other_quantity(name: &str) -> bool {
     // The `_sum` of a histogram adds up durations.
     name.contains("_sum[")
         || is_status_legend
+        || is_statistic_of_parts(&name)
+        || labels.iter().any(|label| selects_one_part(label))
         || words.iter().any(is_other)
         || labels.iter().any(|label| selects_other_quantity(label))
+}
+
+/// Returns whether the outermost aggregation of a `query` without labels is no sum.
+fn is_statistic_of_parts(query: &str) -> bool {
+    let mut words = query.split(|c: char| !c.is_alphanumeric() && c != '_');
+    let outermost = words.find(|word| matches!(*word, "sum" | "avg" | "min" | "max"));
+    let is_query = ["rate(", "increase(", ":rate"]
+        .iter()
+        .any(|it| query.contains(it));
+    is_query && outermost.is_some_and(|word| word != "sum")
+}
+
+/// Returns whether a `label` such as `pod="web-1"` keeps the requests of only one pod, instance or method.
+fn selects_one_part(label: &str) -> bool {
+    let (name, condition) = label.split_at(label.find(['=', '!', ':']).unwrap_or(0));
+    let words = split_name(name);
+    // In `app_kubernetes_io_instance`, the instance is a whole deployment.
+    let divides =
+        words == ["instance"] || words.iter().any(|word| word == "pod" || word == "method");
+    let may_keep_several = condition.starts_with('!')
+        || condition.starts_with("=~") && condition.contains(['*', '+', '|', '$']);
+    divides && !may_keep_several
 }
 
 /// Returns whether `word` is the status of a final response. A smaller number, such as 100, more often means something else.

@@ -60,46 +60,52 @@ pub fn list_cells(line: &str, has_prefix: bool) -> Vec<(Place, String)> {
     cells
 }
 
-/// Fills `cells` with the `selection` from `line`. If a key is repeated, its last value counts.
+/// Fills `cells` with the `selection` from `line`. If a key is repeated, its last value counts. Calls `visit` with each
+/// outermost member.
 pub fn select<'a>(
     line: &'a str,
     has_prefix: bool,
     selection: &Selection,
     cells: &mut Cells<'a>,
+    mut visit: impl FnMut(&str, &str),
 ) -> Result<(), BadLine> {
-    let is_valid = select_below(find_object(line, has_prefix), "", selection, cells);
+    let is_valid = visit_members(find_object(line, has_prefix), |key, value| {
+        visit(key, value);
+        select_member("", (key, value), selection, cells);
+    });
     is_valid.then_some(()).ok_or(BadLine::NotJson)
 }
 
-/// Selects cells from the `object` whose fields have names that start with `path`. Returns whether it is valid.
-fn select_below<'a>(
-    object: &'a str,
+/// Selects cells from a member of the object whose fields have names that start with `path`.
+#[inline]
+fn select_member<'a>(
     path: &str,
+    (key, value): (&str, &'a str),
     selection: &Selection,
     cells: &mut Cells<'a>,
-) -> bool {
-    visit_members(object, |key, value| {
-        let end = path.len() + key.len();
-        let mut inner_path = None;
-        for (slot, place) in selection {
-            let Place::Key(name) = place else { continue };
-            // The first two tests rule out most names without comparing any text.
-            let is_prefix = matches!(name.as_bytes().get(end), None | Some(b'.'))
-                && name.as_bytes().get(path.len()) == key.as_bytes().first()
-                && name.get(path.len()..end) == Some(key)
-                && (path.is_empty() || name.starts_with(path));
-            if !is_prefix {
-                continue;
-            }
-            match name.get(..=end) {
-                Some(deeper) => inner_path = Some(deeper),
-                None => cells[*slot] = read_scalar(value),
-            }
+) {
+    let end = path.len() + key.len();
+    let mut inner_path = None;
+    for (slot, place) in selection {
+        let Place::Key(name) = place else { continue };
+        // The first two tests rule out most names without comparing any text.
+        let is_prefix = matches!(name.as_bytes().get(end), None | Some(b'.'))
+            && name.as_bytes().get(path.len()) == key.as_bytes().first()
+            && name.get(path.len()..end) == Some(key)
+            && (path.is_empty() || name.starts_with(path));
+        if !is_prefix {
+            continue;
         }
-        if let Some(inner_path) = inner_path {
-            select_below(value, inner_path, selection, cells);
+        match name.get(..=end) {
+            Some(deeper) => inner_path = Some(deeper),
+            None => cells[*slot] = read_scalar(value),
         }
-    })
+    }
+    if let Some(inner_path) = inner_path {
+        visit_members(value, |key, value| {
+            select_member(inner_path, (key, value), selection, cells)
+        });
+    }
 }
 
 fn find_object(line: &str, has_prefix: bool) -> &str {

@@ -185,17 +185,21 @@ impl Syntax {
         }
     }
 
-    /// Fills `cells` with the `selection` from `record`.
+    /// Fills `cells` with the `selection` from `record`. Calls `visit` with the name and the unparsed value of each outermost
+    /// field of JSON, and of each named word.
     pub fn select<'a>(
         &self,
         record: &'a str,
         selection: &Selection,
         scratch: &'a mut Scratch,
         cells: &mut Cells<'a>,
+        visit: impl FnMut(&str, &str),
     ) -> Result<(), ParseError> {
         match self {
             Self::Table(table) => table.select(record, selection, &mut scratch.splitter, cells),
-            Self::Json { has_prefix } => Ok(json::select(record, *has_prefix, selection, cells)?),
+            Self::Json { has_prefix } => {
+                Ok(json::select(record, *has_prefix, selection, cells, visit)?)
+            }
             Self::Text { timestamp, pattern } => {
                 let mut needs_words = pattern.is_none();
                 if let Some(pattern) = pattern {
@@ -210,7 +214,7 @@ impl Syntax {
                     }
                 }
                 if needs_words {
-                    words::select(record, *timestamp, selection, cells)?;
+                    words::select(record, *timestamp, selection, cells, visit)?;
                 }
                 Ok(())
             }

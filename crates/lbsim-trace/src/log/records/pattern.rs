@@ -75,7 +75,9 @@ impl Shape {
             Self::Date => {
                 let is_unix_time = value.len() >= 10 && value.bytes().all(is_of_number);
                 let is_date = value.len() >= "1/1/26 0:00".len() && value.contains(':');
-                value.starts_with(char::is_alphanumeric) && (is_unix_time || is_date)
+                // With a bracket, the value would start in a prefix such as `haproxy[812]:`.
+                value.starts_with(char::is_alphanumeric)
+                    && (is_unix_time || is_date && !value.contains(['[', ']']))
             }
             Self::Integer => value.bytes().all(is_of_integer) && is_one_field(),
             Self::Number => value.bytes().all(is_of_number) && is_one_field(),

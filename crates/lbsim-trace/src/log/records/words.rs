@@ -248,12 +248,13 @@ pub fn list_cells(line: &str, style: TimestampStyle) -> Vec<(Place, String)> {
     cells
 }
 
-/// Fills `cells` with the `selection` from `line`.
+/// Fills `cells` with the `selection` from `line`. Calls `visit` with each named word.
 pub fn select<'a>(
     line: &'a str,
     style: TimestampStyle,
     selection: &Selection,
     cells: &mut Cells<'a>,
+    mut visit: impl FnMut(&str, &str),
 ) -> Result<(), BadLine> {
     let numbers = selection.iter().filter_map(|(_, place)| match place {
         Place::Word(number) => Some(1_u64.rotate_left(*number as u32)),
@@ -265,6 +266,9 @@ pub fn select<'a>(
     let timestamp_start = visit_words(line, style, |number, word| {
         let is_request_line = !has_seen_quotes && number > Some(0) && word.text.starts_with('"');
         has_seen_quotes |= is_request_line;
+        if let Some(name) = word.name {
+            visit(name, word.value);
+        }
         // Most words are not selected, which this shows without a search.
         let may_have_number =
             number.is_some_and(|number| number_bits.rotate_right(number as u32) & 1 == 1);

@@ -42,7 +42,8 @@ pub fn parse_rate(text: &str) -> Option<Rate> {
 
     let (first_word, rest) = unit.split_once(' ').unwrap_or((unit, ""));
     if let Some((_, factor)) = MULTIPLES.iter().find(|(word, _)| *word == first_word) {
-        requests *= factor;
+        // The product of 8.11 and 1,000 is not whole until it is rounded.
+        requests = (requests * factor * 1e6).round() / 1e6;
         unit = rest;
     }
 
