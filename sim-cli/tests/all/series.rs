@@ -91,7 +91,7 @@ fn a_long_series_gets_few_runs() {
 
 #[test]
 fn the_refusal_of_a_series_names_the_option_that_resolves_it() {
-    const OPTION: &str = r#"workload.arrivals.trace.series={job="api",zone="a"}/s"#;
+    const OPTION: &str = r#"workload.arrivals.trace.series={job="api",zone="a"}/row"#;
 
     let sandbox = sandbox_with(r#""{job=""api"",zone=""a""}""#, &[5, 7, 6]);
     sandbox.assert_rejects(&format!("check {FLEET}"), OPTION);
@@ -100,7 +100,7 @@ fn the_refusal_of_a_series_names_the_option_that_resolves_it() {
         "no service times",
     );
     let screen = sandbox.stdout(&format!("check {FLEET} --set '{OPTION}'"));
-    assert_contains(&collapse_whitespace(&screen), &["in requests per 1 s"]);
+    assert_contains(&collapse_whitespace(&screen), &["in requests per row"]);
 }
 
 #[test]

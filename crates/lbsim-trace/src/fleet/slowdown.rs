@@ -29,7 +29,7 @@ const ROUTE_STANDARD_ERRORS: f64 = 4.0;
 const RECENT_SERVICE_TIMES: f64 = 2.0;
 
 /// A time counts as at most this multiple of the p90. Otherwise, a single stall or export would outweigh thousands of requests.
-const MAX_MULTIPLE_OF_P90: f64 = 2.0;
+const MAX_MULTIPLE_OF_P90: f32 = 2.0;
 
 /// The finding that service times depend on the load.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -90,7 +90,7 @@ pub fn find_contended_route(routes: &[Vec<Served<'_>>]) -> Option<ContendedRoute
 struct RelativeTime {
     start_ns: i64,
     server: Option<ServerId>,
-    multiple: f64,
+    multiple: f32,
 }
 
 /// Returns by which fraction the requests of `routes` take longer if more of them than on average have just started.
@@ -108,9 +108,9 @@ fn measure(routes: &[Vec<Served<'_>>], standard_errors: f64) -> f64 {
     let mut quieter = Sample::default();
     for (time, count) in times.iter().zip(counts) {
         if f64::from(count) > mean_count {
-            busier.add(time.multiple);
+            busier.add(time.multiple.into());
         } else {
-            quieter.add(time.multiple);
+            quieter.add(time.multiple.into());
         }
     }
     let difference = busier.find_clear_difference(&quieter, standard_errors);
@@ -128,7 +128,7 @@ fn find_mean_ns<'r>(requests: impl IntoIterator<Item = &'r Served<'r>>) -> f64 {
 /// Lists the requests of `routes` in order of their start. Each time counts relative to its route, and then to its server, so that
 /// neither a burst of a slow route nor a slow server is a slowdown. A path that occurs once has only `mean_ns` to compare with.
 fn list_relative_times(routes: &[Vec<Served<'_>>], mean_ns: f64) -> Vec<RelativeTime> {
-    let mut times = Vec::new();
+    let mut times = Vec::with_capacity(routes.iter().map(Vec::len).sum());
     for route in routes {
         let usual_ns = if route.len() > 1 {
             find_mean_ns(route)
@@ -138,20 +138,23 @@ fn list_relative_times(routes: &[Vec<Served<'_>>], mean_ns: f64) -> Vec<Relative
         times.extend(route.iter().map(|request| RelativeTime {
             start_ns: request.start_ns,
             server: request.logged.server,
-            multiple: request.service_ns as f64 / usual_ns,
+            multiple: (request.service_ns as f64 / usual_ns) as f32,
         }));
     }
     times.sort_by_key(|time| time.start_ns);
 
-    let mut multiples: Vec<f64> = times.iter().map(|time| time.multiple).collect();
-    let (_, &mut p90, _) = multiples.select_nth_unstable_by(times.len() * 9 / 10, f64::total_cmp);
+    let mut multiples: Vec<f32> = times.iter().map(|time| time.multiple).collect();
+    let (_, &mut p90, _) = multiples.select_nth_unstable_by(times.len() * 9 / 10, f32::total_cmp);
     let mut by_server: BTreeMap<Option<ServerId>, Sample> = BTreeMap::new();
     for time in &mut times {
         time.multiple = time.multiple.min(MAX_MULTIPLE_OF_P90 * p90);
-        by_server.entry(time.server).or_default().add(time.multiple);
+        by_server
+            .entry(time.server)
+            .or_default()
+            .add(time.multiple.into());
     }
     for time in &mut times {
-        time.multiple /= by_server[&time.server].mean();
+        time.multiple /= by_server[&time.server].mean() as f32;
     }
     times
 }

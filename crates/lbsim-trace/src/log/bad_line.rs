@@ -16,6 +16,8 @@ pub enum ParseError {
     /// The JSON follows another prefix than that of the first request, so the file is refused. The two lines
     /// may come from different programs, and either could be the access log.
     OtherPrefix,
+    /// A header lists other fields than the first one does, so the file is refused.
+    OtherHeader,
 }
 
 impl From<BadLine> for ParseError {

@@ -72,7 +72,12 @@ impl Kind {
     pub fn add_field(&mut self, name: &str, value: &str) {
         let add = |hash: u64, byte: u8| hash.rotate_left(7) ^ u64::from(byte);
         let mut hash = mix(name.bytes().fold(0, add));
-        if Label::find(name).is_some_and(|label| label.is_fixed(value)) {
+        // An escape of JSON has digits.
+        let unescape = || serde_json::from_str::<String>(value).ok();
+        if Label::find(name).is_some_and(|label| {
+            label.is_fixed(value)
+                || value.contains('\\') && unescape().is_some_and(|text| label.is_fixed(&text))
+        }) {
             hash = mix(value.bytes().fold(hash, add));
         }
         self.fields = self.fields.wrapping_add(hash);
@@ -412,6 +417,7 @@ mod tests {
             (done, 200, r#""msg":"request errored""#, false),
             (r#""kind":"read""#, 200, r#""kind":"write""#, false),
             (r#""msg":"GET /a""#, 200, r#""msg":"took 5 ms""#, false),
+            (r#""msg":"re\u00e7u""#, 200, r#""msg":"appel\u00e9""#, true),
             (done, 200, done, false),
             (done, 200, r#""msg":"request aborted""#, false),
             (done, 201, r#""msg":"call""#, true),

@@ -312,7 +312,9 @@ proptest! {
             // A load generator names no servers.
             let mut history = history.clone();
             if !template.contains("<n>") {
-                history.iter_mut().for_each(|request| request.server = 0);
+                for request in &mut history {
+                    request.server = 0;
+                }
                 history.sort_unstable();
             }
             prop_assert!(read == history, "{template}: {:?}", read.iter().zip(&history).find(|(a, b)| a != b));

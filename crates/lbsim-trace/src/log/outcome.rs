@@ -9,9 +9,25 @@ pub const STATUS_TOO_MANY_REQUESTS: u16 = 429;
 /// The status with which an application reports its own failure.
 pub const STATUS_INTERNAL_ERROR: u16 = 500;
 
-/// The HTTP status of each code of gRPC, from `OK` to `UNAUTHENTICATED`. Source: `google/rpc/code.proto`.
-const STATUS_BY_GRPC_CODE: [u16; 17] = [
-    200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401,
+/// The name and the HTTP status of each code of gRPC, from 0 on. Source: `google/rpc/code.proto`.
+const GRPC_CODES: [(&str, u16); 17] = [
+    ("ok", 200),
+    ("canceled", 499),
+    ("unknown", 500),
+    ("invalidargument", 400),
+    ("deadlineexceeded", 504),
+    ("notfound", 404),
+    ("alreadyexists", 409),
+    ("permissiondenied", 403),
+    ("resourceexhausted", 429),
+    ("failedprecondition", 400),
+    ("aborted", 409),
+    ("outofrange", 400),
+    ("unimplemented", 501),
+    ("internal", 500),
+    ("unavailable", 503),
+    ("dataloss", 500),
+    ("unauthenticated", 401),
 ];
 
 /// How a request has ended.
@@ -41,8 +57,21 @@ impl Outcome {
 
 /// Returns the HTTP status for a `code` of gRPC. A higher number is an HTTP status already.
 pub fn convert_grpc_code(code: u16) -> u16 {
-    let status = STATUS_BY_GRPC_CODE.get(usize::from(code));
-    status.copied().unwrap_or(code)
+    GRPC_CODES
+        .get(usize::from(code))
+        .map_or(code, |(_, status)| *status)
+}
+
+/// Returns the HTTP status for the name of a code of gRPC, such as `DATA_LOSS` or Go's `DataLoss`.
+pub fn convert_grpc_name(name: &str) -> Option<u16> {
+    let name = name
+        .to_ascii_lowercase()
+        .replace('_', "")
+        .replace("cancelled", "canceled");
+    let mut codes = GRPC_CODES.iter();
+    codes
+        .find(|(known, _)| *known == name)
+        .map(|(_, status)| *status)
 }
 
 /// Returns whether a logger that gives only errors a status would leave out this HTTP `status`.
@@ -50,10 +79,9 @@ pub const fn is_regular(status: u16) -> bool {
     matches!(status, 100..400)
 }
 
-/// Returns whether `status` is a code that HTTP or NGINX defines.
+/// Returns whether `status` is a final status of HTTP or of a common proxy, or the 0 of a missing response.
 pub const fn is_defined(status: u16) -> bool {
     matches!(
         status,
-        100..=103 | 200..=208 | 226 | 300..=308 | 400..=418 | 421..=429 | 431 | 444 | 451 | 499..=511
-    )
+        0 | 101 | 200..=208 | 300..=308 | 400..=431 | 444 | 451 | 460..=464 | 494..=511 | 520..=530 | 561)
 }

@@ -129,6 +129,7 @@ fn describe(log: &LogFormat, line: &str) -> String {
         Err(ParseError::Bad(reason)) => format!("error: {reason}"),
         Err(ParseError::AmbiguousNumber(field)) => format!("comma in {field}"),
         Err(ParseError::OtherPrefix) => "other prefix".to_owned(),
+        Err(ParseError::OtherHeader) => "other header".to_owned(),
         Ok(None) => "no request".to_owned(),
         Ok(Some(description)) => description,
     }

@@ -71,7 +71,7 @@ impl Choice {
                 .and_then(|name| find_named(sample, name));
             let values = column.into_iter().flat_map(Column::values);
             let marked = values.filter(|value| program.is_marker(value));
-            program.marker_prefixes.is_empty()
+            program.markers.is_empty()
                 || marked.count() as f64 > MIN_MARKED_SHARE * sample.records().len() as f64
         };
         let names = sample.columns.iter().map(|column| column.name.as_str());

@@ -8,7 +8,7 @@ use super::choice::Choice;
 use super::names::find_named_columns;
 use super::sample::{Column, Sample};
 use crate::log::fields::Part;
-use crate::log::outcome::is_regular;
+use crate::log::outcome::{convert_grpc_name, is_regular};
 use crate::log::values::parse_status;
 
 /// Only this many of the most reliable names of a duration, and of a status, are tried. That bounds the work.
@@ -99,5 +99,6 @@ pub fn keep_requests(sample: &mut Sample<'_>, choice: &mut Choice, config: &Trac
 
 /// Returns whether some value of `statuses` is an HTTP status below 400.
 pub fn has_regular_status(statuses: &Column) -> bool {
-    statuses.values().filter_map(parse_status).any(is_regular)
+    let parse = |text| parse_status(text).or_else(|| convert_grpc_name(text));
+    statuses.values().filter_map(parse).any(is_regular)
 }

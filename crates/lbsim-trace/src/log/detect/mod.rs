@@ -131,8 +131,8 @@ fn complete(
     let has_addresses = column(Part::Server).is_some_and(servers::are_addresses);
     let has_prefix = matches!(sample.syntax, Syntax::Json { has_prefix: true });
     let is_from_application = is_from_application(sample, choice.program);
-    let zero_statuses =
-        column(Part::Status).filter(|it| !is_proxy && !events::has_regular_status(it));
+    let zero_statuses = column(Part::Status)
+        .filter(|it| !is_proxy && program.grpc_marker.is_none() && !events::has_regular_status(it));
     let first_record = sample.first_record().unwrap_or_default();
     Ok(LogFormat {
         program,

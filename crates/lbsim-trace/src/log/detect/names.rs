@@ -10,6 +10,7 @@ use super::choice::Choice;
 use super::sample::{Column, Sample};
 use super::{servers, units};
 use crate::log::fields::{Meaning, Part, find_meaning, normalize_name};
+use crate::log::outcome::convert_grpc_name;
 use crate::log::records::{Place, Syntax, TimestampStyle};
 use crate::log::values::{DateOrder, is_status, parse_duration, parse_stamp, parse_status};
 
@@ -114,7 +115,13 @@ pub fn find_named_columns(sample: &Sample<'_>) -> Vec<Named> {
 /// Returns whether most values of `column` are valid for `part`, in some unit. An ambiguous number counts, so that the
 /// file is refused and no other field takes its place.
 pub fn values_fit(part: Part, column: &Column) -> bool {
+    // Other logs write `OK` too, beside words for a failure that are unknown.
+    let has_grpc_names = part == Part::Status
+        && column
+            .values()
+            .all(|value| convert_grpc_name(value).is_some());
     column.holds_for_most(|value| match part {
+        _ if has_grpc_names => true,
         Part::Status => is_status(value) || parse_status(value).is_some_and(|code| code < 100),
         Part::Connect => parse_duration(value, Some(1)).is_ok(),
         _ if NumberStyle::default().normalize(value).is_none() => true,

@@ -1,7 +1,5 @@
 //! Gives the time, the duration and the status the only field that can hold them, if no name of a table or of JSON is known.
 
-use std::collections::BTreeSet;
-
 use sim_core::config::{TraceConfig, TraceField};
 
 use super::choice::Choice;
@@ -10,18 +8,18 @@ use super::sample::{Column, Sample};
 use super::units::are_calendar_times;
 use crate::log::fields::{Part, find_meaning, find_unit_in_name};
 use crate::log::outcome::{STATUS_OK, is_defined, is_regular};
-use crate::log::values::{is_date, parse_status};
+use crate::log::values::{is_date, is_placeholder, parse_status};
 
-/// Fills in those parts of `choice`, and leaves only the lines with a duration in `sample`.
-pub fn assign(choice: &mut Choice, sample: &mut Sample<'_>, config: &TraceConfig) {
+/// Fills in those parts of `choice`.
+pub fn assign(choice: &mut Choice, sample: &Sample<'_>, config: &TraceConfig) {
     // A program's uptime and the steps of a request have units too, but no status.
     if choice.fields.main_duration().is_none()
         && choice.fields.has(Part::Status)
+        && config.service_time == TraceField::Detected
         && !has_name_of(Part::Latency, sample)
         && let Some(duration) = find_only(choice, sample, is_duration)
     {
         choice.assign_if_missing(Part::Latency, duration);
-        sample.keep(&duration.cells.keys().copied().collect::<BTreeSet<_>>());
     }
 
     let is_time = |column: &Column| {
@@ -54,7 +52,8 @@ pub fn assign(choice: &mut Choice, sample: &mut Sample<'_>, config: &TraceConfig
     }
 }
 
-/// Returns the only unused column that `fits`. It must have a value in most lines, and a column with fewer is no rival.
+/// Returns the only unused column that `fits`. A column counts only if all lines with a regular status have a value
+/// in it, because the others would be lost.
 fn find_only<'s>(
     choice: &Choice,
     sample: &'s Sample<'_>,
@@ -66,12 +65,29 @@ fn find_only<'s>(
             .iter()
             .any(|(_, field)| field.place == column.place)
     };
-    let is_frequent = |column: &Column| column.values().count() * 2 > sample.records().len();
-    let mut candidates: Vec<&Column> = sample.columns.iter().collect();
-    candidates.retain(|column| !is_used(column) && is_frequent(column) && fits(column));
+    let status = choice.fields[Part::Status]
+        .as_ref()
+        .map(|field| sample.column(field));
+    let is_irregular = |line: &u64| {
+        let text = status.and_then(|status| status.cells.get(line));
+        text.and_then(|text| parse_status(text))
+            .is_some_and(|status| !is_regular(status))
+    };
+    let is_complete = |column: &Column| {
+        let has_value = |line: &u64| {
+            column
+                .cells
+                .get(line)
+                .is_some_and(|text| !is_placeholder(text))
+        };
+        column.values().next().is_some()
+            && sample
+                .lines()
+                .all(|line| has_value(&line) || is_irregular(&line))
+    };
 
-    let most = candidates.iter().map(|column| column.cells.len()).max()?;
-    candidates.retain(|column| column.cells.len() == most);
+    let mut candidates: Vec<&Column> = sample.columns.iter().collect();
+    candidates.retain(|column| !is_used(column) && is_complete(column) && fits(column));
     (candidates.len() == 1).then(|| candidates[0])
 }
 

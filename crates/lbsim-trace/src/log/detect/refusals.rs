@@ -41,10 +41,13 @@ pub fn refuse_lines_in_a_field(choice: &Choice, sample: &Sample<'_>) -> Result<(
     let is_access_line = |value: &&str| {
         value.contains(" HTTP/") && value.split(' ').count() > "GET / HTTP/1.1".split(' ').count()
     };
+    // Beside a path, JSON is the body of a request.
+    let has_json_lines = |column: &Column| {
+        !choice.fields.has(Part::Path) && column.holds_for_most(|value| value.starts_with("{\""))
+    };
     let has_lines = |column: &&Column| {
-        column.values().filter(is_access_line).count() as f64
-            > MIN_SHARE * sample.records().len() as f64
-            || column.holds_for_most(|value| value.starts_with("{\""))
+        let count = column.values().filter(is_access_line).count();
+        count as f64 > MIN_SHARE * sample.records().len() as f64 || has_json_lines(column)
     };
     let has_own_fields = choice.fields.main_duration().is_some() || choice.fields.has(Part::Status);
     let Some(column) = sample

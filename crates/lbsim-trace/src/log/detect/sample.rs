@@ -97,6 +97,11 @@ impl<'h> Sample<'h> {
         self.records.values().copied()
     }
 
+    /// Returns the number of the first line of each record.
+    pub fn lines(&self) -> impl Iterator<Item = u64> {
+        self.records.keys().copied()
+    }
+
     /// Returns the first record, if there is one.
     pub fn first_record(&self) -> Option<&'h str> {
         self.records().next()

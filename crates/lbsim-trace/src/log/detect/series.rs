@@ -126,16 +126,13 @@ fn choose_rate<'s>(numbers: &[&'s Column]) -> Result<Candidate<'s>, UserError> {
             .with_help(format!("if this is that rate: {}", offer_field(column))));
     }
 
-    match rate {
-        Some(rate) => Ok(rate),
-        None => {
-            let mut columns = numbers.to_vec();
-            columns.sort_by_key(|column| !rate_names::is_named_like_rate(&column.name));
-            let problem = "the file is a series with one row per interval, but names no request rate with its unit";
-            let help = format!("if each row is one request: --set {TRACE_KEY}.series=off");
-            Err(ask_for_rate(problem, &columns).with_help(help))
-        }
-    }
+    rate.ok_or_else(|| {
+        let mut columns = numbers.to_vec();
+        columns.sort_by_key(|column| !rate_names::is_named_like_rate(&column.name));
+        let problem = "the file is a series with one row per interval, but names no request rate with its unit";
+        let help = format!("if each row is one request: --set {TRACE_KEY}.series=off");
+        ask_for_rate(problem, &columns).with_help(help)
+    })
 }
 
 /// Returns the field that the key `series` names, with the `stated` unit or else with its own.

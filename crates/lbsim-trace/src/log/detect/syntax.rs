@@ -182,7 +182,7 @@ fn has_known_pairs(cells: &[(Place, String)]) -> bool {
         Place::Pair(name) => Some(name.as_str()),
         _ => None,
     });
-    find_program(names, |program| program.marker_prefixes.is_empty()).is_some()
+    find_program(names, |program| program.markers.is_empty()).is_some()
 }
 
 /// Returns the built-in format that fits `lines` best, and how many it fits.

@@ -10,10 +10,12 @@ use sim_core::util::time::Nanos;
 
 use super::bad_line::{BadLine, ParseError, ValueKind};
 use super::census::Kind;
-use super::fields::Part;
+use super::fields::{Part, compile_header_format};
 use super::format::LogFormat;
-use super::outcome::{Outcome, STATUS_OK, STATUS_TOO_MANY_REQUESTS, convert_grpc_code};
-use super::records::{self, Scratch, json};
+use super::outcome::{
+    Outcome, STATUS_OK, STATUS_TOO_MANY_REQUESTS, convert_grpc_code, convert_grpc_name,
+};
+use super::records::{self, Pattern, Scratch, json};
 use super::values::{self, NO_RESPONSE, is_placeholder, is_proxy_itself, last_attempt};
 
 /// The status of a WebSocket, which lasts as long as its user stays, and occupies no worker meanwhile.
@@ -58,7 +60,19 @@ impl LogFormat {
         convert: impl FnOnce(&Entry<'_>) -> T,
     ) -> Result<Option<T>, ParseError> {
         if record.starts_with('#') {
-            return Ok(None);
+            let variables = |pattern: &Pattern| {
+                Vec::from_iter(pattern.variables.iter().map(|it| it.name.clone()))
+            };
+            let own = self
+                .syntax
+                .pattern()
+                .filter(|_| self.program.format_header.is_some());
+            return match own.zip(compile_header_format(record)) {
+                Some((own, other)) if variables(own) != variables(&other.pattern) => {
+                    Err(ParseError::OtherHeader)
+                }
+                _ => Ok(None),
+            };
         }
 
         let mut entry = Entry {
@@ -236,13 +250,15 @@ impl<'a> Entry<'a> {
     }
 
     fn parse_status(&self) -> Result<u16, BadLine> {
+        let is_grpc = self.log.is_grpc
+            || self.log.program.grpc_marker.as_deref() == Some(self.text(Part::Marker));
         let status = match self.text(Part::Status) {
             _ if !self.log.fields.has(Part::Status) => STATUS_OK,
-            "" | "0" | "0.0" if self.log.is_zero_success => STATUS_OK,
+            "" | "0" | "0.0" if self.log.is_zero_success || is_grpc => STATUS_OK,
             "" | "false" | "False" | "FALSE" => NO_RESPONSE,
             "true" | "True" | "TRUE" => STATUS_OK,
-            text => match values::parse_status(text) {
-                Some(code) if self.log.is_grpc && code != NO_RESPONSE => convert_grpc_code(code),
+            text => match values::parse_status(text).or_else(|| convert_grpc_name(text)) {
+                Some(code) if is_grpc && code != NO_RESPONSE => convert_grpc_code(code),
                 Some(status) => status,
                 // A load generator can write the cause of a failure in place of a status.
                 None if !self.is_success() => NO_RESPONSE,

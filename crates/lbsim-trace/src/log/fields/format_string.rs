@@ -102,8 +102,14 @@ fn compile(format: &str, source: &str, program: &'static Program) -> Option<Comp
     let mut chosen: Vec<&KnownVariable> = Vec::new();
     let mut stamp = None;
     for known in &program.variables {
-        let counts =
-            known.only_with.iter().all(is_present) && !known.not_with.iter().any(is_present);
+        let has_text = known.only_with_text.is_empty()
+            || known
+                .only_with_text
+                .iter()
+                .any(|text| source.to_lowercase().contains(text));
+        let counts = has_text
+            && known.only_with.iter().all(is_present)
+            && !known.not_with.iter().any(is_present);
         let is_taken = parts.iter().any(|taken| taken.part == known.part);
         let mut names = entries.iter().map(|entry| entry.map(|first| &first.name));
         let Some(index) = names
@@ -119,17 +125,12 @@ fn compile(format: &str, source: &str, program: &'static Program) -> Option<Comp
         if let Some(label) = &known.label {
             variables[index].name.clone_from(label);
         }
-        let has_unit = known.unit_needs.is_empty()
-            || known
-                .unit_needs
-                .iter()
-                .any(|text| source.to_lowercase().contains(text));
         let is_duration = Part::DURATIONS.contains(&known.part) || known.part == Part::Fraction;
         let unit_ns = unit(known.unit.as_ref().unwrap_or(&program.unit));
         parts.push(PartVariable {
             part: known.part,
             index,
-            unit_ns: unit_ns.filter(|_| is_duration && has_unit),
+            unit_ns: unit_ns.filter(|_| is_duration),
             offsets: Vec::new(),
         });
         chosen.push(known);

@@ -62,9 +62,11 @@ pub fn find_meaning(name: &str) -> Option<Meaning> {
         // Without a unit, this is usually the status or the body.
         (name, None) if name == "response" => None,
         // Azure adds the time zone to the name, as in `timestamp [UTC]`.
-        (name, _) => MEANINGS
+        (name, unit_ns) => MEANINGS
             .get(&name)
             .or_else(|| MEANINGS.get(name.strip_suffix("utc")?))
+            // A field such as `server_ms` names no server.
+            .filter(|meaning| unit_ns.is_none() || meaning.part != Part::Server)
             .copied(),
     };
     if let Some(meaning) = look_up(name) {

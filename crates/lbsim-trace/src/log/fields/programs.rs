@@ -47,15 +47,19 @@ pub struct Program {
     pub service_ends_with_headers: bool,
     pub latency_includes_client: bool,
     pub websocket_status: Option<String>,
-    pub marker_prefixes: Vec<String>,
+    pub markers: Vec<String>,
+    pub grpc_marker: Option<String>,
     pub other_format_marks: Vec<String>,
 }
 
 impl Program {
     /// Returns whether a request can have this `text` as its part `marker`.
     pub fn is_marker(&self, text: &str) -> bool {
-        let mut prefixes = self.marker_prefixes.iter();
-        self.marker_prefixes.is_empty() || prefixes.any(|prefix| text.starts_with(prefix))
+        let is_or_contains = |marker: &String| {
+            text.strip_prefix(marker)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        self.markers.is_empty() || self.markers.iter().any(is_or_contains)
     }
 }
 
@@ -95,7 +99,7 @@ pub struct KnownVariable {
     #[serde(default)]
     pub not_with: Vec<String>,
     #[serde(default)]
-    pub unit_needs: Vec<String>,
+    pub only_with_text: Vec<String>,
     #[serde(default)]
     pub offsets: Vec<Vec<Part>>,
     #[serde(default)]

@@ -106,8 +106,10 @@ fn selects_one_part(label: &str) -> bool {
     let (name, condition) = label.split_at(label.find(['=', '!', ':']).unwrap_or(0));
     let words = split_name(name);
     // In `app_kubernetes_io_instance`, the instance is a whole deployment.
-    let divides =
-        words == ["instance"] || words.iter().any(|word| word == "pod" || word == "method");
+    let divides = words == ["instance"]
+        || ["pod", "podname", "method"]
+            .iter()
+            .any(|end| words.concat().ends_with(end));
     let may_keep_several = condition.starts_with('!')
         || condition.starts_with("=~") && condition.contains(['*', '+', '|', '$']);
     divides && !may_keep_several

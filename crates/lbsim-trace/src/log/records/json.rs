@@ -103,7 +103,7 @@ fn select_member<'a>(
     }
     if let Some(inner_path) = inner_path {
         visit_members(value, |key, value| {
-            select_member(inner_path, (key, value), selection, cells)
+            select_member(inner_path, (key, value), selection, cells);
         });
     }
 }
