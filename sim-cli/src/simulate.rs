@@ -46,7 +46,10 @@ pub fn announce_move(MovedResults { path, build }: &MovedResults) {
     } else {
         format!("the results of {build}")
     };
-    print_status(format_args!("Moved {results} to `{}`.", path.display()));
+    print_status(format_args!(
+        "Moved {results} to `{}`. You can delete that directory.",
+        path.display()
+    ));
 }
 
 /// Tells the user that this command is waiting for another command to unlock `directory`.

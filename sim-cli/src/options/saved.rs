@@ -1,65 +1,70 @@
 //! Adds the options of a command line to those that a results directory has saved.
 
+use std::path::Path;
+
 use clap::{Args as _, FromArgMatches as _};
-use lbsim_runner::study::load::parse_override;
-use lbsim_runner::sweep::changes::{Changes, SET};
+use lbsim_runner::sweep::changes::{Change, Changes, SET, TRAFFIC};
 use sim_core::UserError;
+use sim_core::settings::Value;
 
-use super::{Options, SLO};
+use super::shorthand::is_multiple;
+use super::{Argument, Options, SLO};
 
-/// An option as the user has typed it.
-#[derive(PartialEq)]
-struct Typed<'a> {
-    flag: &'a str,
-    text: &'a str,
-}
-
-impl Typed<'_> {
-    /// Returns what the option sets. It replaces a saved option that sets the same thing.
-    fn subject(&self) -> (&str, String) {
-        let part = match self.flag {
-            SET => parse_override(self.text).unwrap_or_default().0,
-            // Limits add up.
-            SLO => self.text.to_owned(),
-            _ => String::new(),
-        };
-        (self.flag, part)
+impl Argument {
+    /// Returns whether this option, with the value `text`, takes the place of the option that gave the `saved` change.
+    fn replaces_saved(&self, text: &str, saved: &Change) -> bool {
+        saved.option == self.flag()
+            && match self {
+                Self::Set(change) => change.key == saved.key,
+                // Limits add up.
+                Self::Slo(_) => saved.arguments == [text],
+                Self::Shorthand(_, choices) if is_multiple(choices) => saved.key == TRAFFIC,
+                _ => true,
+            }
     }
 }
 
 impl Options {
-    /// Returns the options that gave the `saved` changes, together with these options. An option that replaces a
-    /// saved one takes its place, so that the axes keep their order.
+    /// Returns the options that gave the `saved` changes of `scenario`, together with these options. An option that replaces
+    /// a saved one takes its place, so that the axes keep their order. It also drops a saved `--set` of a key that it spells out.
     ///
     /// # Errors
     /// A saved option is not valid here, such as `--trace` for a log that is gone.
-    pub fn add_to_saved(&self, saved: &Changes) -> Result<Self, UserError> {
-        let mut options = list_typed(saved);
-        let saved_count = options.len();
-        let given = self.given().zip(&self.texts);
-        options.extend(given.map(|(flag, text)| Typed { flag, text }));
+    pub fn add_to_saved(
+        &self,
+        saved: &Changes,
+        scenario: Option<&Value>,
+    ) -> Result<Self, UserError> {
+        // The combined command reports any option that does not fit the scenario.
+        let scenario = scenario.map(|scenario| saved.preview(scenario));
+        let new_changes = self
+            .changes(scenario.as_ref(), Path::new(""))
+            .unwrap_or_default();
+        let is_spelled_out = |old: &Change| {
+            let mut options = new_changes.iter().filter(|new| new.option != SET);
+            old.option == SET && options.any(|new| new.spells_out(old))
+        };
 
-        let mut positions = Vec::new();
-        for (index, option) in options.iter().enumerate() {
-            let is_same = |other: &Typed<'_>| other.subject() == option.subject();
-            let (saved, given) = options.split_at(saved_count);
-            if index >= saved_count {
+        let mut given: Vec<_> = self.arguments.iter().zip(&self.texts).collect();
+        let format = |(argument, text): (&Argument, &String)| format!("{}={text}", argument.flag());
+        let mut words = Vec::new();
+        for (old, old_text) in saved.list_typed() {
+            let replaces =
+                |(argument, text): &(&Argument, &String)| argument.replaces_saved(text, old);
+            if !self
+                .arguments
+                .iter()
+                .zip(&self.texts)
+                .any(|it| replaces(&it))
+            {
+                words.extend((!is_spelled_out(old)).then(|| format!("{}={old_text}", old.option)));
+            } else if old.option != SLO {
                 // The latest limits must win, so they stay at the end.
-                let replaced = saved
-                    .iter()
-                    .position(is_same)
-                    .filter(|_| option.flag != SLO);
-                positions.push((replaced.unwrap_or(index), index));
-            } else if !given.iter().any(is_same) {
-                positions.push((index, index));
+                words.extend(given.extract_if(.., |it| replaces(it)).map(format));
             }
         }
-        positions.sort_unstable();
+        words.extend(given.into_iter().map(format));
 
-        let words = positions.iter().map(|&(_, index)| {
-            let Typed { flag, text } = options[index];
-            format!("{flag}={text}")
-        });
         let command = Self::augment_args(clap::Command::new("sweep").no_binary_name(true));
         let parsed = command
             .try_get_matches_from(words)
@@ -74,27 +79,8 @@ impl Options {
     }
 }
 
-/// Returns the options that gave `changes`.
-fn list_typed(changes: &Changes) -> Vec<Typed<'_>> {
-    let mut options = Vec::new();
-    for change in changes.iter() {
-        let flag = &change.option;
-        let mut typed: Vec<_> = change
-            .arguments
-            .iter()
-            .map(|text| Typed { flag, text })
-            .collect();
-        // One option can give several changes.
-        typed.retain(|option| !options.contains(option));
-        options.append(&mut typed);
-    }
-    options
-}
-
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use lbsim_runner::study::Document;
     use lbsim_runner::util::files::embedded_text;
 
@@ -105,11 +91,26 @@ mod tests {
         Options::from_arg_matches(&command.get_matches_from(line.split(' '))).expect(line)
     }
 
-    fn convert(options: &Options) -> Changes {
+    fn read_fleet() -> Value {
         let fleet = Document::parse(embedded_text("fleet.toml"), &[]).expect("TOML");
+        fleet.root().clone()
+    }
+
+    fn convert(options: &Options) -> Changes {
         options
-            .changes(Some(fleet.root()), Path::new(""))
+            .changes(Some(&read_fleet()), Path::new(""))
             .expect("valid")
+    }
+
+    #[test]
+    fn a_multiple_scales_the_rate_before_it() {
+        for (line, expected) in [
+            ("--rate 80 --rate 2x", &["80", "2x"][..]),
+            ("--rate 80 --rate 3x --rate 2x", &["80", "2x"]),
+            ("--rate 70 --rate 2x --rate 80", &["80"]),
+        ] {
+            assert_eq!(parse(line).texts, expected);
+        }
     }
 
     #[test]
@@ -140,6 +141,43 @@ mod tests {
                 "--seed 3",
                 "--fault crash --fault crash --seed 3",
             ),
+            (
+                "--rate 290 --seed 3",
+                "--rate 1x,2x",
+                "--rate 290 --seed 3 --rate 1x,2x",
+            ),
+            ("--rate 290 --rate 3x", "--rate 2x", "--rate 290 --rate 2x"),
+            ("--rate 290 --rate 3x", "--rate 80", "--rate 80"),
+            (
+                "--rate 3x --seed 3",
+                "--rate 80 --rate 2x",
+                "--rate 80 --rate 2x --seed 3",
+            ),
+            (
+                "--fault slow --set faults.0.slow.factor=2,3 --set faults.0.at=8s",
+                "--fault slow(factor=10)",
+                "--fault slow(factor=10) --set faults.0.at=8s",
+            ),
+            (
+                "--policy two_choices --set policy.two_choices.choices=2,4",
+                "--policy two_choices(choices=3),random",
+                "--policy two_choices(choices=3),random",
+            ),
+            (
+                "--policy two_choices --set policy.two_choices.choices=4",
+                "--policy two_choices,random",
+                "--policy two_choices,random --set policy.two_choices.choices=4",
+            ),
+            (
+                "--service-time 9ms --set servers.N.service_time.exponential.mean=8ms",
+                "--service-time 7ms",
+                "--service-time 7ms",
+            ),
+            (
+                "--set heartbeat={loss=0.1}",
+                "--heartbeat 1s",
+                "--set heartbeat={loss=0.1} --heartbeat 1s",
+            ),
             ("--fault crash --fault slow", "--fault hang", "--fault hang"),
             (
                 "--set seed=1,2 --set cooldown=9s",
@@ -163,7 +201,7 @@ mod tests {
             ),
         ] {
             let combined = parse(given)
-                .add_to_saved(&convert(&parse(saved)))
+                .add_to_saved(&convert(&parse(saved)), Some(&read_fleet()))
                 .expect(given);
             assert_eq!(
                 convert(&combined),
@@ -172,7 +210,9 @@ mod tests {
             );
 
             // Each shard, and a command that resumes, adds its options to the combined command.
-            let repeated = parse(given).add_to_saved(&convert(&combined)).expect(given);
+            let repeated = parse(given)
+                .add_to_saved(&convert(&combined), Some(&read_fleet()))
+                .expect(given);
             assert_eq!(convert(&repeated), convert(&combined), "{saved}, {given}");
         }
     }

@@ -180,9 +180,54 @@ fn the_first_command_does_not_replace_the_study_that_has_grown_from_it() {
 
     assert_contains(&announce(&sandbox, "sweep sweep.toml"), &["Moved"]);
     assert!(sandbox.results("out/small-sweep/previous-1") == grown);
-    // An edit replaces the results of the file, as usual.
+}
+
+#[test]
+fn an_edit_moves_the_results_only_if_it_would_lose_some() {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.run_quietly("sweep sweep.toml --out study");
+    sandbox.write("sweep.toml", &format!("# A comment.\n{SWEEP}"));
+    assert_contains(
+        &announce(&sandbox, "sweep study --details"),
+        &["`sweep.toml` has changed"],
+    );
+    sandbox.run_quietly("sweep sweep.toml --details --out study");
+    let before = sandbox.results("study");
+
     sandbox.write("sweep.toml", &SWEEP.replace("20ms", "30ms"));
-    sandbox.run_quietly("sweep sweep.toml");
+    let stderr = announce(&sandbox, "sweep sweep.toml --details --out study");
+    assert_contains(&stderr, &["Moved", "can delete"]);
+    assert!(sandbox.results("study/previous-1") == before);
+}
+
+#[test]
+fn a_move_that_was_interrupted_at_its_end_leaves_no_second_subdirectory() {
+    let sandbox = Sandbox::with_files(&[]);
+    sandbox.run_quietly(&format!("sweep {FLEET} --balancers 1,2 --out moved"));
+    fs::create_dir(sandbox.path("study")).expect("created");
+    fs::copy(
+        sandbox.path("moved/manifest.json"),
+        sandbox.path("study/manifest.json"),
+    )
+    .expect("copied");
+    fs::rename(sandbox.path("moved"), sandbox.path("study/previous-1")).expect("moved");
+
+    assert_contains(
+        &announce(&sandbox, "sweep study --balancers 3,4"),
+        &["previous-1"],
+    );
+    assert!(!sandbox.path("study/previous-2").exists());
+}
+
+#[test]
+fn results_win_over_an_example_of_their_name_unless_they_come_from_it() {
+    let sandbox = Sandbox::with_files(&[]);
+    let screen = sandbox.stdout(&format!("sweep {FLEET} --balancers 1,2 --out faults"));
+    assert_eq!(sandbox.stdout("sweep faults"), screen);
+
+    for _ in 0..2 {
+        sandbox.run_quietly("run hedging --duration 6s --replications 1 --out hedging");
+    }
 }
 
 #[test]

@@ -90,6 +90,12 @@ fn a_long_series_gets_few_runs() {
 }
 
 #[test]
+fn check_refuses_a_rate_that_no_run_can_have() {
+    let sandbox = sandbox_with("rps", &[2_000_000_000; 3]);
+    sandbox.assert_rejects(&format!("check {FLEET}"), "one request per nanosecond");
+}
+
+#[test]
 fn the_refusal_of_a_series_names_the_option_that_resolves_it() {
     const OPTION: &str = r#"workload.arrivals.trace.series={job="api",zone="a"}/row"#;
 

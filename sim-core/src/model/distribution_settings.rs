@@ -2,6 +2,7 @@
 //! median and standard deviation, or by a file of quantiles.
 
 use super::distribution::{DelayDistribution, ServiceDistribution};
+use super::piecewise_lognormal::PiecewiseLognormal;
 use crate::settings::prelude::*;
 use crate::settings::units::MAX_DURATION_NS;
 use crate::util::table::{Header, NumberStyle, Splitter};
@@ -128,7 +129,7 @@ fn positive_ns(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> 
 }
 
 settings! {
-    /// The mean and percentiles of a log-normal distribution. Exactly two must be given.
+    /// The statistics of a distribution: two or more percentiles, or one and the mean.
     #[derive(Copy)]
     pub struct Percentiles {
         /// The mean.
@@ -149,7 +150,7 @@ settings! {
 
 impl Percentiles {
     /// Returns the z-score and the value in nanoseconds of each percentile that is given.
-    fn points(&self) -> Vec<(f64, f64)> {
+    pub(super) fn points(&self) -> Vec<(f64, f64)> {
         let all = [
             (0.0, self.p50_ns),
             (1.281_551_565_544_600_4, self.p90_ns),
@@ -162,9 +163,21 @@ impl Percentiles {
             .collect()
     }
 
-    /// Returns the moments of the fitted distribution. They are NaN unless exactly two values are
-    /// given and a log-normal distribution has both.
+    /// Returns whether so many percentiles are given that one log-normal distribution cannot have them all.
+    #[doc(hidden)]
+    pub fn is_piecewise(&self) -> bool {
+        self.points().len() > 2
+    }
+
+    /// Returns the moments of the fitted distribution, which are NaN if the values define none.
     pub(super) fn moments(&self) -> Moments {
+        if self.is_piecewise() {
+            let pieces = PiecewiseLognormal::new(&self.points());
+            let mean_ns = pieces.moment(1.0);
+            let cv = (pieces.moment(2.0) / (mean_ns * mean_ns) - 1.0).sqrt();
+            return Moments { mean_ns, cv };
+        }
+
         let (mean_ns, sigma) = match (self.mean_ns, &self.points()[..]) {
             // Solve `ln(p / mean) = sigma z - sigma^2 / 2`, taking the root with the shorter tail.
             (Some(mean_ns), [(normal, ns)]) => {
@@ -193,17 +206,32 @@ impl Percentiles {
 
     fn check(&self, checker: &mut Checker) {
         let points = self.points();
-        let message =
-            ErrorMessage::new("needs exactly two values to define a log-normal distribution")
-                .allowed("exactly two of mean, p50, p90, p95, p99, p999")
-                .help("to give more percentiles, use service_time.empirical");
-        let count = points.len() + usize::from(self.mean_ns.is_some());
-        checker.check(count == 2, "", &[], message);
-        let message = ErrorMessage::new("no log-normal distribution matches both values").allowed(
-            "values that increase with the percentile, with a p99 \
-             of at most 15 times the mean",
-        );
-        let is_rising = points.is_sorted_by(|low, high| low.1 < high.1);
+        let (has_valid_count, message) = if self.mean_ns.is_some() && points.len() > 1 {
+            let message = ErrorMessage::new(
+                "has a mean beside several percentiles, which already determine the mean",
+            );
+            (
+                false,
+                message.help("remove the mean, or keep only one percentile beside it"),
+            )
+        } else {
+            let message = ErrorMessage::new("needs two values to define a distribution")
+                .allowed("two or more of p50, p90, p95, p99, p999, or one and the mean");
+            (
+                points.len() + usize::from(self.mean_ns.is_some()) > 1,
+                message,
+            )
+        };
+        checker.check(has_valid_count, "", &[], message);
+
+        let message = ErrorMessage::new("no log-normal distribution matches these values")
+            .allowed(
+                "values that increase with the percentile, with a p99 of at most 15 times the mean",
+            )
+            .help("for a tail that is this steep, use service_time.empirical");
+        // A dashboard rounds, so some neighbors may be equal.
+        let is_rising = points.is_sorted_by(|low, high| low.1 <= high.1)
+            && (points.len() < 2 || points[0].1 < points[points.len() - 1].1);
         checker.check(is_rising && self.moments().cv <= 1000.0, "", &[], message);
     }
 }

@@ -9,6 +9,7 @@ pub mod failure;
 pub(crate) mod key_cache;
 pub mod key_popularity;
 pub(crate) mod origin;
+mod piecewise_lognormal;
 pub mod slo_limit;
 pub mod trace;
 pub(crate) mod traffic_split;

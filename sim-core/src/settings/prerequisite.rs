@@ -16,6 +16,8 @@ pub enum Prerequisite {
     DrawnServiceTimes,
     /// Some servers are backups.
     Priorities,
+    /// The servers are pods in Kubernetes.
+    Pods,
 
     /// Servers send periodic heartbeats.
     Heartbeats,

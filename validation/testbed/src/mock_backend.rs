@@ -153,7 +153,9 @@ impl<'a> MockBackend<'a> {
             | ServerChange::Drain
             | ServerChange::Resume
             | ServerChange::Leave
-            | ServerChange::Close => {}
+            | ServerChange::Close
+            | ServerChange::KillClosedAt(_)
+            | ServerChange::ExpireLease => {}
         }
     }
 

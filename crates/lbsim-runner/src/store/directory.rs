@@ -47,7 +47,7 @@ impl ResultsDir {
     /// reused. If another command is using the directory, calls `on_wait` and waits.
     ///
     /// First moves the results in the directory to a subdirectory if they come from another engine, or if the
-    /// command would lose some results of a study that it extends, or that has been extended.
+    /// command would lose any of them.
     ///
     /// # Errors
     /// Fails if the directory cannot be read or written, has files but no readable manifest, or
@@ -242,8 +242,7 @@ impl ResultsDir {
     /// # Errors
     /// Fails if a file cannot be written, or if the directory cannot be synced to disk.
     pub fn finish(&self, results: &Results, reports: &Reports) -> Result<(), StoreError> {
-        let is_extended = self.target == Target::Saved;
-        write(&self.path, &self.stored_plan, results, reports, is_extended)?;
+        write(&self.path, &self.stored_plan, results, reports)?;
         remove_abandoned(self.stale_journals.iter().flatten());
         Ok(())
     }
@@ -261,16 +260,17 @@ fn record_sweep(
     let metrics = access.metrics.iter().map(|metric| metric.name.to_owned());
     let mut manifest = Manifest::new(Build::default(), &sweep.inputs, metrics.collect(), plan);
     manifest.is_shard = access.is_shard();
-    manifest.is_extended = access.target == Target::Saved;
 
     if let Some(earlier) = earlier {
         let has_same_metrics = earlier.is_finished() || earlier.metrics == manifest.metrics;
         // While a study grows, its finished results still open, and the same options resume it.
-        let stays_readable = manifest.is_extended && earlier.is_finished() && !access.is_shard();
+        let stays_readable =
+            access.target == Target::Saved && earlier.is_finished() && !access.is_shard();
         if stays_readable || has_same_metrics && earlier.has_same_runs(&manifest) {
             return Ok(());
         }
         manifest.files = earlier.files;
+        manifest.has_experiments = earlier.has_experiments;
     }
     manifest.write(directory, plan)
 }

@@ -31,7 +31,7 @@ pub struct Access<'a> {
     pub has_experiments: bool,
 }
 
-/// Why a command writes to a directory. This decides which results in the directory it may replace.
+/// Why a command writes to a directory. This decides which results in the directory it may use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Target {
     /// `--out` names the directory.
@@ -39,7 +39,7 @@ pub enum Target {
     Out,
     /// lbsim has chosen the directory. It must not hold the results of another scenario or sweep file.
     Default,
-    /// The command is the one that the directory has saved, with further options. It must not lose any result.
+    /// The command is the one that the directory has saved, with further options.
     Saved,
 }
 
@@ -77,16 +77,12 @@ pub(super) fn inspect(
 
     // Results that this build cannot simulate again, or cannot compare with its own, are never replaced.
     let is_foreign = !manifest.build.is_current() || manifest.format != FORMAT || saved.is_none();
-    // `--out` and an edited file replace results on purpose. Extending a study, or repeating the command from
-    // which it has grown, does not.
-    let is_protected =
-        (access.target == Target::Saved || manifest.is_extended) && !manifest.files.is_empty();
     let loses_results = || {
         let is_kept = |earlier: StoredPlan| earlier.is_part_of(plan);
         let loses_experiments = manifest.has_experiments && !access.has_experiments;
         loses_experiments || !manifest.read_plan(directory).is_ok_and(is_kept)
     };
-    let must_move = is_foreign || is_protected && loses_results();
+    let must_move = is_foreign || !manifest.files.is_empty() && loses_results();
     Ok(Some(Earlier {
         manifest,
         must_move,

@@ -49,9 +49,6 @@ pub(super) struct Manifest {
     /// Whether the command that wrote the manifest ran only a shard.
     #[serde(default)]
     pub is_shard: bool,
-    /// Whether `lbsim sweep DIR` has changed the command, which the user then has nowhere else.
-    #[serde(default)]
-    pub is_extended: bool,
     /// Whether the report has the experiments of `--why`, which are saved nowhere else.
     #[serde(default)]
     pub has_experiments: bool,
@@ -76,7 +73,6 @@ impl Manifest {
             later_ids,
             metrics,
             is_shard: false,
-            is_extended: false,
             has_experiments: false,
             inputs: json::to_value(inputs),
             summary: Map::new(),

@@ -49,7 +49,7 @@ pub(super) fn move_files(
     }
     names.retain(|name| exists(&directory.join(name)));
 
-    let path = choose_subdirectory(directory, &names);
+    let path = choose_subdirectory(directory, &names, manifest);
     fs::create_dir_all(&path).map_err(io_error("create", &path))?;
     for name in &names {
         let file = directory.join(name);
@@ -61,14 +61,19 @@ pub(super) fn move_files(
     })
 }
 
-/// Returns the first of `previous-1`, `previous-2` and so on in which `names` and a manifest would replace nothing.
-fn choose_subdirectory(directory: &Path, names: &BTreeSet<String>) -> PathBuf {
+/// Returns the first of `previous-1`, `previous-2` and so on in which `names` and `manifest` would replace nothing. If the same
+/// manifest is there already, an interrupted move has chosen that subdirectory.
+fn choose_subdirectory(directory: &Path, names: &BTreeSet<String>, manifest: &Manifest) -> PathBuf {
     let mut number = 1;
     loop {
         let path = directory.join(format!("previous-{number}"));
         let is_directory = fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_dir());
-        let mut files = names.iter().map(String::as_str).chain([MANIFEST]);
-        if !exists(&path) || is_directory && !files.any(|name| exists(&path.join(name))) {
+        let is_free = || {
+            let has_other_manifest = exists(&path.join(MANIFEST))
+                && !Manifest::read(&path).is_ok_and(|found| found == *manifest);
+            !has_other_manifest && !names.iter().any(|name| exists(&path.join(name)))
+        };
+        if !exists(&path) || is_directory && is_free() {
             return path;
         }
         number += 1;

@@ -203,7 +203,7 @@ fn refuse_missing_runs(
     missing: u64,
     plan: &Plan,
 ) -> StoreError {
-    let (cause, help) = if manifests.iter().any(|manifest| manifest.is_shard) {
+    let (cause, mut help) = if manifests.iter().any(|manifest| manifest.is_shard) {
         (
             "not all shards have finished",
             "run the other shards, or repeat the command of a shard without --shard",
@@ -231,9 +231,8 @@ fn refuse_missing_runs(
         .with_note(cause);
     let build = &manifests[0].build;
     if !build.is_current() {
-        error = error.with_note(build.contrast_with_current()).with_note(
-            "only that build can add the missing runs, and this one would simulate all runs",
-        );
+        error = error.with_note(build.contrast_with_current());
+        help = "complete them with that build, or repeat the command with this one, which simulates all runs";
     }
     StoreError::Refused(error.with_help(help))
 }
@@ -332,13 +331,7 @@ impl SavedResults {
             if !manifest.build.is_current() && !manifest.files.is_empty() {
                 moved = Some(move_files(directory, &manifest, &[])?);
             }
-            write(
-                directory,
-                &self.stored_plan,
-                &self.results,
-                &reports(),
-                manifest.is_extended,
-            )?;
+            write(directory, &self.stored_plan, &self.results, &reports())?;
         }
         update()?;
         Ok(moved)

@@ -24,7 +24,7 @@ pub struct Reports {
 }
 
 /// Writes all tables, the `reports` and the final manifest, and removes files that are left over from earlier commands.
-/// `results` are the runs of `plan`, and `is_extended` is [`Manifest::is_extended`].
+/// `results` are the runs of `plan`.
 ///
 /// The caller must hold the exclusive lock of `directory`.
 pub(super) fn write(
@@ -32,7 +32,6 @@ pub(super) fn write(
     plan: &StoredPlan,
     results: &Results,
     reports: &Reports,
-    is_extended: bool,
 ) -> Result<(), StoreError> {
     let earlier_files = Manifest::read(directory)?.files;
     // These belong to the earlier results, and must not be put back in place of the new reports.
@@ -49,7 +48,6 @@ pub(super) fn write(
     let metrics = metrics.map(|metric| metric.name.to_owned()).collect();
     let mut manifest = Manifest::new(results.build.clone(), &results.inputs, metrics, plan);
     manifest.files = files;
-    manifest.is_extended = is_extended;
     manifest.has_experiments = reports.has_experiments;
     manifest.summary = summarize(results, reports);
     manifest.write(directory, plan)?;

@@ -50,14 +50,14 @@ impl FromStr for Slo {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut limits: Vec<(String, String)> = Vec::new();
         for (name, limit) in split_limits(text)? {
-            let parsed = parse_limit(name, limit)?;
+            let parsed = parse_limit(&name, &limit)?;
             let metric = parsed.metric.name.to_owned();
             if limits.iter().any(|(other, _)| *other == metric) {
                 return Err(format!("{name} has two limits"));
             }
 
             let bound = if parsed.is_off() || limit.starts_with(['<', '>']) {
-                limit.to_owned()
+                limit
             } else {
                 format!("{} {limit}", parsed.comparison)
             };
@@ -85,6 +85,26 @@ fn parse_limit(name: &str, limit: &str) -> Result<Expectation, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_availability_limits_the_error_rate() {
+        for (text, same) in [
+            ("availability=99.9%", "0.1%"),
+            ("p99=1s, availability >= 99.95 %", "p99=1s,0.05%"),
+            ("availability>99%", "errors<1%"),
+            ("availability=100%", "0%"),
+            ("search.availability=99%", "search.error_rate=1%"),
+        ] {
+            let [slo, expected] = [text, same].map(|it| it.parse::<Slo>().expect(it).0);
+            assert_eq!(slo, expected, "{text}");
+        }
+        for limit in ["=99.9", "=50%", "=101%", "<99%", "=99%,errors=1%"] {
+            assert!(
+                format!("availability{limit}").parse::<Slo>().is_err(),
+                "{limit}"
+            );
+        }
+    }
 
     #[test]
     fn an_unknown_metric_gets_a_suggestion_or_else_the_syntax() {

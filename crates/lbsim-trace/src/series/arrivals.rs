@@ -12,9 +12,6 @@ use sim_core::util::time::Nanos;
 use super::Series;
 use super::curve::RateCurve;
 
-/// The simulation clock separates at most one request per nanosecond.
-const MAX_PER_S: f64 = 1e9;
-
 /// The requests of one run.
 pub struct SeriesArrivals {
     curve: RateCurve,
@@ -32,20 +29,9 @@ pub struct SeriesArrivals {
 }
 
 impl SeriesArrivals {
-    /// Starts at the window of `series`. Fails if that has no requests, or more than one per nanosecond.
+    /// Starts at the window of `series`. Fails like [`Series::cut_replay`].
     pub fn new(series: &Series, config: &TraceConfig) -> Result<Self, UserError> {
-        let curve = series.cut_window(config)?;
-        if curve
-            .list_steps()
-            .any(|step| step.per_s * config.traffic_factor() > MAX_PER_S)
-        {
-            return Err(UserError::new(
-                "the rate of the series exceeds one request per nanosecond",
-            )
-            .in_file(&config.file)
-            .with_help("check its unit, or lower scale_rate"));
-        }
-
+        let curve = series.cut_replay(config)?;
         Ok(Self {
             total: curve.total(),
             curve,

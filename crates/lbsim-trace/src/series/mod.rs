@@ -111,10 +111,30 @@ impl Series {
         })
     }
 
+    /// Returns the window that a run replays. Fails if that has no requests, or more than one per nanosecond.
+    fn cut_replay(&self, config: &TraceConfig) -> Result<RateCurve, UserError> {
+        /// The simulation clock separates at most one request per nanosecond.
+        const MAX_PER_S: f64 = 1e9;
+
+        let curve = self.cut_window(config)?;
+        if curve
+            .list_steps()
+            .any(|step| step.per_s * config.traffic_factor() > MAX_PER_S)
+        {
+            return Err(UserError::new(
+                "the rate of the series exceeds one request per nanosecond",
+            )
+            .in_file(&config.file)
+            .with_help("check its unit, or lower scale_rate"));
+        }
+
+        Ok(curve)
+    }
+
     /// Returns the expected arrivals per second, before scaling, of a run that ends at `end_ns`. Fails if the run ends
     /// before the traffic starts.
     pub fn measure_rate(&self, config: &TraceConfig, end_ns: Nanos) -> Result<f64, UserError> {
-        let curve = self.cut_window(config)?;
+        let curve = self.cut_replay(config)?;
         config.check_start(curve.first_ns(), end_ns)?;
 
         if !config.repeat {

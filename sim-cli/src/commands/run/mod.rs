@@ -23,8 +23,8 @@ use sim_core::config::CustomPolicy;
 
 use super::pipeline::{CommandResults, SharedArgs};
 use super::setup::PlannedSetup;
-use super::sweep::is_results_directory;
 use crate::error::CliError;
+use crate::input::is_results_directory;
 use crate::simulate::open_results;
 use crate::terminal;
 

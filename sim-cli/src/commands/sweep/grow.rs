@@ -34,7 +34,6 @@ pub fn plan(
     } = store::read_command(&directories).map_err(store_error)?;
 
     let mut args = given.clone();
-    args.options = given.options.add_to_saved(&inputs.changes)?;
     args.details |= inputs.details;
     inputs.is_factor_speed &= given.options.given().all(|flag| flag != "--rate");
     if args.metric.is_empty() {
@@ -42,11 +41,21 @@ pub fn plan(
     }
 
     let input = ScenarioInput::from_saved(inputs.clone(), custom);
+    args.options = given
+        .options
+        .add_to_saved(&inputs.changes, input.settings().as_ref())?;
     let is_built_in = input.is_built_in();
+    let changed_files = input.list_changed_files();
     let setup = Setup::new(input, &args.options, is_built_in)?;
     let planned = args.plan(setup, Verb::Sweep, shard_count)?;
     if given.options.trace().is_none() {
         check_logs_unchanged(&inputs, &planned.sweep.inputs)?;
+    }
+    for file in changed_files {
+        print_status(format_args!(
+            "note: `{}` has changed, but this command uses its saved text",
+            file.display()
+        ));
     }
     if !build.is_current() {
         print_status(format_args!(

@@ -160,10 +160,15 @@ fn update_files(
         }
 
         let files = command.format_reports().files;
-        for name in names {
-            originals::set_aside(directory, name)?;
+        let mut names = names.iter();
+        let written = (names
+            .clone()
+            .try_for_each(|name| originals::set_aside(directory, name)))
+        .and_then(|()| store::write_reports(directory, &files));
+        if written.is_err() {
+            names.try_for_each(|name| originals::put_back(directory, name))?;
         }
-        store::write_reports(directory, &files)
+        written
     };
     if let Some(moved) = saved.complete(format_originals, update, || announce_wait(directory))? {
         announce_move(&moved);

@@ -6,11 +6,16 @@
 //! | 0 | Is killed at once | Is killed at once |
 //! | Above 0 | Is killed after that time | Stops gracefully after that time, which is its `preStop` sleep |
 //!
-//! The kubelet starts to stop a pod while the control plane still removes the pod's endpoint. Source: "Pod
-//! Lifecycle" on kubernetes.io.
+//! The kubelet starts to stop a pod while the control plane still removes the pod's endpoint, and kills what is left of
+//! the pod at the end of `termination_grace`. Sources: "Pod Lifecycle" on kubernetes.io, and the kubelet's `killContainer`.
 
 use crate::config::Scenario;
-use crate::util::time::Nanos;
+use crate::util::time::{Nanos, SECOND};
+
+/// The default of `terminationGracePeriodSeconds`.
+const DEFAULT_TERMINATION_GRACE_NS: Nanos = 30 * SECOND;
+/// The shortest time from TERM to KILL, which is the kubelet's `minimumGracePeriodInSeconds`.
+const MIN_TERM_TO_KILL_NS: Nanos = 2 * SECOND;
 
 /// How the servers of a scenario shut down.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -18,6 +23,7 @@ pub(super) struct ShutdownRule {
     are_pods: bool,
     /// The time until a server without a `grace` stops.
     default_wait_ns: Nanos,
+    termination_grace_ns: Option<Nanos>,
 }
 
 /// The shutdown of one server.
@@ -26,6 +32,8 @@ pub(super) struct Shutdown {
     pub(super) wait_ns: Nanos,
     /// Whether the server then loses its requests. Otherwise it finishes them.
     pub(super) is_kill: bool,
+    /// For a pod that stops gracefully, the time from the announcement until it loses its remaining requests.
+    pub(super) deadline_ns: Option<Nanos>,
 }
 
 #[doc(hidden)]
@@ -48,20 +56,62 @@ impl ShutdownRule {
         Self {
             are_pods,
             default_wait_ns,
+            termination_grace_ns: scenario.termination_grace_ns,
         }
     }
 
     /// Returns the shutdown that a fault with this `grace_ns` causes.
-    pub(super) const fn plan(self, grace_ns: Option<Nanos>) -> Shutdown {
-        match grace_ns {
-            None => Shutdown {
-                wait_ns: self.default_wait_ns,
-                is_kill: false,
-            },
-            Some(wait_ns) => Shutdown {
+    pub(super) fn plan(self, grace_ns: Option<Nanos>) -> Shutdown {
+        let wait_ns = grace_ns.unwrap_or(self.default_wait_ns);
+        if !self.are_pods || grace_ns == Some(0) {
+            return Shutdown {
                 wait_ns,
-                is_kill: wait_ns == 0 || !self.are_pods,
-            },
+                is_kill: grace_ns.is_some(),
+                deadline_ns: None,
+            };
+        }
+
+        let period_ns = match self.termination_grace_ns {
+            Some(stated_ns) => stated_ns,
+            None if wait_ns < DEFAULT_TERMINATION_GRACE_NS => DEFAULT_TERMINATION_GRACE_NS,
+            // Whoever configures such a sleep must have raised the period.
+            None => wait_ns.saturating_add(DEFAULT_TERMINATION_GRACE_NS),
+        };
+        // The kubelet abandons a sleep that outlasts the period.
+        let wait_ns = wait_ns.min(period_ns);
+        Shutdown {
+            wait_ns,
+            is_kill: false,
+            deadline_ns: Some(period_ns.max(wait_ns.saturating_add(MIN_TERM_TO_KILL_NS))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::base_scenario_with;
+
+    #[test]
+    fn the_termination_grace_includes_the_sleep() {
+        for (keys, sleep_s, expected_s) in [
+            ("", None, (0, Some(30))),
+            ("", Some(0), (0, None)),
+            ("", Some(28), (28, Some(30))),
+            ("", Some(29), (29, Some(31))),
+            ("", Some(30), (30, Some(60))),
+            ("termination_grace = '90s'", Some(40), (40, Some(90))),
+            ("termination_grace = '9s'", Some(40), (9, Some(11))),
+            ("policy = 'haproxy'", None, (0, None)),
+        ] {
+            let scenario = base_scenario_with(&format!("policy = 'kubernetes'\n{keys}"));
+            let shutdown = ShutdownRule::new(&scenario).plan(sleep_s.map(|s| s * SECOND));
+            let deadline_s = shutdown.deadline_ns.map(|ns| ns / SECOND);
+            assert_eq!(
+                (shutdown.wait_ns / SECOND, deadline_s),
+                expected_s,
+                "{keys}"
+            );
         }
     }
 }

@@ -9,7 +9,7 @@ pub mod limits;
 pub mod policies;
 
 use self::faults::{NO_FAULT, parse_fault};
-use self::limits::split_limits;
+use self::limits::{convert_availability, split_limits};
 use self::policies::{list_tables, parse_policies};
 use crate::model::trace::TRACE_KEY;
 use crate::settings::option_syntax::split_list;
@@ -92,7 +92,27 @@ fn expand_policy_names(value: &Value) -> Option<Value> {
 }
 
 fn expand_limits(value: &Value) -> Option<Value> {
-    Some(Value::table(split_limits(value.as_str()?).ok()?))
+    let Value::Table(entries) = value else {
+        let limits = split_limits(value.as_str()?).ok()?;
+        return Some(Value::table(
+            limits.iter().map(|(name, limit)| (&**name, &**limit)),
+        ));
+    };
+
+    let mut entries = entries.clone();
+    let entry = entries
+        .iter_mut()
+        .find(|entry| entry.key == "availability")?;
+    let (name, limit) = convert_availability(&entry.key, entry.node.as_str()?)?.ok()?;
+    entry.key.clone_from(&name);
+    entry.node.value = limit.into();
+    // The entry of an override follows that of the file, and replaces it.
+    if let [earlier, _] =
+        Vec::from_iter((0..entries.len()).filter(|index| entries[*index].key == name))[..]
+    {
+        entries.remove(earlier);
+    }
+    Some(Value::Table(entries))
 }
 
 /// Expands one fault, or each fault in a list.
@@ -167,8 +187,7 @@ fn expand_heartbeat_interval(root: &mut Value) {
 /// # Errors
 /// Returns a message for the user if the text has neither form.
 pub fn parse_service_time(text: &str) -> Result<Value, String> {
-    const EXPECTED: &str =
-        "expected a mean such as 60ms, or two statistics such as mean=60ms,p99=300ms";
+    const EXPECTED: &str = "expected a mean such as 60ms, or statistics such as mean=60ms,p99=300ms or p50=40ms,p95=200ms,p99=600ms";
     if !text.contains('=') {
         parse_duration(text).map_err(|_| EXPECTED)?;
         return Ok(Value::nested("exponential.mean", text));

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use serde::Deserialize;
-use sim_core::config::{CustomPolicy, FaultKind, Scenario};
+use sim_core::config::{CustomPolicy, FaultKind, PolicyConfig, Scenario};
 use sim_core::settings::option_syntax::parse_value;
 use sim_core::settings::path_covers;
 
@@ -49,6 +49,16 @@ pub(super) fn restore_release(
         && let Some(rules) = &mut scenario.health.outlier_detection
     {
         rules.max_time_ns = rules.base_time_ns.saturating_mul(10);
+    }
+
+    let is_linkerd = system.is_some_and(|(proxy, _)| proxy.name == "linkerd");
+    let mut stated_keys = point.audit.explicit.iter().map(|(key, _)| key);
+    if is_linkerd
+        && !stated_keys.any(|key| key.ends_with(".version"))
+        && let PolicyConfig::Preset(preset) = &mut scenario.policy
+        && let Some(variant) = &mut preset.variant
+    {
+        "2.18".clone_into(&mut variant.version);
     }
     scenario
 }

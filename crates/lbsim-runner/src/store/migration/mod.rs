@@ -2,7 +2,8 @@
 //!
 //! The format 0 is that of the release 0.1.0, which has two builds: the commits edbda7801 and fafc9ee98.
 //! It stored no scenarios, so [`plan`] reconstructs them. Its time series are not read, and stay in the CSV files.
-//! The format 1 is that of the release 0.2.0, and differs from the current one only in the meaning of its inputs.
+//! The format 1 is that of the release 0.2.0, and differs from the current one only in the meaning of its inputs, and
+//! in the fields that a stored scenario lacks.
 
 mod defaults;
 mod plan;

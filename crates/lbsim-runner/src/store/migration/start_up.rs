@@ -143,7 +143,7 @@ pub(super) fn resolve_with_times(
 }
 
 /// Lists `scenario`, which is that of `point`, with each other default duration that it can have had, the nearest first. The
-/// list is empty unless the duration is a default that has changed. Pods have changed it through their probes and their
+/// list is empty unless the duration is a default that has changed. Pods have changed it through their probes, their Lease and their
 /// shutdown. In addition, a run with any fault used to outlast twice the detection time of the membership protocol.
 pub(super) fn vary_duration<'s>(
     sweep: &'s Sweep,

@@ -434,6 +434,14 @@ impl Links {
         !self.is_empty() && self.cut_end_ns(route, at_ns).is_some()
     }
 
+    /// Returns since when all kinds of traffic have been cut in either direction of `route`, if they are at `at_ns`.
+    pub(super) fn partition_start_ns(&self, route: Route, at_ns: Nanos) -> Option<Nanos> {
+        let reverse = route.channel.route(route.to, route.from);
+        let faults = self.on(route, at_ns).chain(self.on(reverse, at_ns));
+        let partitions = faults.filter(|fault| fault.keys.is_partition());
+        partitions.map(|fault| fault.span_ns.start).min()
+    }
+
     /// Returns the end of a cut in either direction of `route`. A connection needs both.
     #[inline]
     pub(crate) fn outage_end_ns(&self, route: Route, at_ns: Nanos) -> Option<Nanos> {
