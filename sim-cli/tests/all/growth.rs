@@ -192,6 +192,7 @@ fn an_edit_moves_the_results_only_if_it_would_lose_some() {
         &["`sweep.toml` has changed"],
     );
     sandbox.run_quietly("sweep sweep.toml --details --out study");
+    assert!(!sandbox.path("study/previous-1").exists());
     let before = sandbox.results("study");
 
     sandbox.write("sweep.toml", &SWEEP.replace("20ms", "30ms"));

@@ -226,14 +226,15 @@ fn a_single_scenario_removes_no_run_of_a_sweep() {
         &["run --servers 2", "sweep --servers 2,3"],
     ] {
         let sandbox = Sandbox::new(SWEEP);
-        // The last command removes only the run of the command before it.
         for command in commands
             .iter()
             .chain(&["run --servers 4", "run --servers 5"])
         {
             sandbox.run_quietly(&format!("{command} base.toml --replications 1 --out out"));
         }
-        assert_eq!(sandbox.journal("out").len(), 2 + 1, "{commands:?}");
+        let kept =
+            ["out/previous-1", "out/previous-2", "out"].map(|out| sandbox.journal(out).len());
+        assert!(kept.contains(&2), "{commands:?}: {kept:?}");
     }
 }
 

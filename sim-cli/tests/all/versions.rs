@@ -51,6 +51,7 @@ fn saved_versions_open_and_grow_without_their_files() {
     sandbox.write("pr.toml", "");
     assert_eq!(sandbox.stdout("sweep saved"), screen);
 
+    std::fs::remove_file(sandbox.path("pr.toml")).expect("removed");
     sandbox.run_quietly("sweep saved --balancers 1,2");
     let paired = sandbox.table("saved/paired.csv");
     assert_eq!(paired.len(), 2);

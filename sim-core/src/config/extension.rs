@@ -8,6 +8,7 @@ use std::fmt::Debug;
 use std::sync::OnceLock;
 
 use super::{ConfigError, PolicyConfig, Scenario};
+use crate::policy::view::sets::ZoneRule;
 use crate::settings::KeyDeclaration;
 use crate::settings::prelude::*;
 
@@ -29,6 +30,9 @@ pub(crate) trait AnySettings: Any + Settings + Debug + Send + Sync {
 
     /// Returns how many servers the extension may add, or `None` if it starts no faults.
     fn count_spares(&self) -> Option<u32>;
+
+    /// Returns whether the extension is a protocol.
+    fn sends_messages(&self) -> bool;
 }
 
 impl Settings for ExtensionConfig {
@@ -84,6 +88,33 @@ impl Scenario {
     /// Returns whether the scenario turns on the extension called `name`.
     pub fn has_extension(&self, name: &str) -> bool {
         self.extensions.iter().any(|table| table.name == name)
+    }
+
+    /// Returns whether an extension sends messages of its own between load balancers and servers.
+    pub fn has_protocol(&self) -> bool {
+        self.extensions
+            .iter()
+            .any(|table| table.settings.sends_messages())
+    }
+
+    /// Checks that a protocol can reach the state of its policy. That takes one instance of the policy per load balancer.
+    pub(super) fn check_protocol(&self, checker: &mut Checker) {
+        if !self.has_protocol() || !matches!(self.policy.underlying(), PolicyConfig::Custom(_)) {
+            return;
+        }
+        let refuse = |set: &str| {
+            ErrorMessage::new(format!(
+                "gives a load balancer one policy per {set}, but a protocol can reach only one policy"
+            ))
+        };
+        let has_zone_rule = self.zones != ZoneRule::All && !self.zone_names().is_empty();
+        let message = refuse("zone").help("set zones = \"all\", and let your policy prefer a zone");
+        checker.check(!has_zone_rule, "zones", &[], message);
+        for (index, group) in self.servers.iter().enumerate() {
+            let message = refuse("priority").help("remove `priority`");
+            let is_valid = group.priority == 0 || !self.has_priorities();
+            checker.check(is_valid, &format!("servers.{index}.priority"), &[], message);
+        }
     }
 
     /// Returns whether a run executes a policy or an extension that the program has added to lbsim.

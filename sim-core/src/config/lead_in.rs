@@ -47,10 +47,10 @@ impl Scenario {
 
         let starts_unprepared = self.starts_unprepared(|key| root.has(key));
 
-        // Systems do not run in the lead-in, so a fleet that they resize would be left without its controller.
+        // Systems do not run in the lead-in, so a fleet would be left without its controller or its protocol.
         !self.faults.is_empty()
             && self.has_constant_traffic()
-            && !(states_times || starts_unprepared || self.accepts_faults)
+            && !(states_times || starts_unprepared || self.accepts_faults || self.has_protocol())
     }
 
     /// Returns whether the user asks for a cold or empty start, which the results must then include. `states` says

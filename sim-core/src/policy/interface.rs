@@ -1,5 +1,6 @@
 //! The trait that a policy implements, and the component that holds a policy.
 
+use std::any::Any;
 use std::ops::{Deref, DerefMut};
 
 use bevy_ecs::prelude::Component;
@@ -68,7 +69,7 @@ use super::view::View;
 /// must therefore take all random numbers from the [`SimRng`] that it is given. It must not read
 /// the system clock, depend on the iteration order of a `HashMap`, or share mutable state with
 /// other load balancers.
-pub trait Policy: std::fmt::Debug + Send + Sync {
+pub trait Policy: Any + std::fmt::Debug + Send + Sync {
     /// Selects the server for a request.
     ///
     /// The server must be eligible ([`Candidates::is_eligible`]); debug builds check this. If the
@@ -194,11 +195,21 @@ macro_rules! with_policy {
 pub(crate) use with_policy;
 
 /// Wraps a policy as the return value of [`Parameters::build`].
-pub fn boxed(policy: impl Policy + 'static) -> PolicyState {
+pub fn boxed(policy: impl Policy) -> PolicyState {
     PolicyState::Boxed(Box::new(policy))
 }
 
 impl PolicyState {
+    /// Returns the load balancer's policy if it is a `P`, for a system that tells it what a message has brought. The result is
+    /// `None` for another policy, and also under a zone rule or with priorities, where a load balancer has several instances.
+    pub fn get_mut<P: Policy>(&mut self) -> Option<&mut P> {
+        let policy: &mut dyn Any = &mut **self;
+        if policy.is::<SlowStartCap>() {
+            return policy.downcast_mut::<SlowStartCap>()?.policy.get_mut();
+        }
+        policy.downcast_mut()
+    }
+
     /// Builds the run's policy for load balancer `node`, drawing any random initial state from
     /// `stream`. If the servers are divided into sets, each set gets a separate instance.
     pub(crate) fn new(context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> Self {

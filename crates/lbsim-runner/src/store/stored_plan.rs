@@ -60,7 +60,7 @@ struct StoredScenario {
     /// Whether each run has aimed the faults at its busiest servers.
     #[serde(default)]
     aims_faults: bool,
-    /// The opposite of [`Scenario::lacks_pod_timers`].
+    /// The opposite of [`sim_core::config::PodTimers::are_missing`].
     #[serde(default)]
     has_pod_timers: bool,
 }
@@ -383,7 +383,7 @@ impl StoredScenario {
             has_baseline: spec.job.has_baseline,
             always_has_baseline: spec.scenario.always_has_baseline,
             aims_faults: spec.scenario.is_unaimed(),
-            has_pod_timers: !spec.scenario.lacks_pod_timers,
+            has_pod_timers: !spec.scenario.pod_timers.are_missing,
         }
     }
 
@@ -400,7 +400,7 @@ impl StoredScenario {
         scenario.measured_limits.clone_from(&self.measured_limits);
         scenario.has_default_p99_limit = self.has_default_p99_limit;
         scenario.always_has_baseline = self.always_has_baseline;
-        scenario.lacks_pod_timers = !self.has_pod_timers;
+        scenario.pod_timers.are_missing = !self.has_pod_timers;
         if !self.aims_faults {
             scenario.aim_by_id();
         }

@@ -25,7 +25,7 @@ use super::pipeline::{CommandResults, SharedArgs};
 use super::setup::PlannedSetup;
 use crate::error::CliError;
 use crate::input::is_results_directory;
-use crate::simulate::open_results;
+use crate::simulate::{open_results, store_error};
 use crate::terminal;
 
 #[derive(clap::Args)]
@@ -128,7 +128,9 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
 
     shared.warn_before_runs(&planned.sweep);
     let plan = &mut planned.sweep.plan;
-    let runs = shared.execute(plan, Shard::ALL, out.as_mut(), |_, _, _| Ok(()))?;
+    let runs = shared.execute(plan, Shard::ALL, out.as_mut(), |plan, _, directory| {
+        directory.copy_missing(plan, &[]).map_err(store_error)
+    })?;
     let command = CommandResults::new(shared, planned, &runs)?;
 
     let failed_checks: Vec<_> = command

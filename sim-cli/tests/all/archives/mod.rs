@@ -170,7 +170,11 @@ fn assert_every_field_is_read(format: u32) {
         let new: Value =
             serde_json::from_str(&sandbox.read(&format!("{copy}/manifest.json"))).expect("JSON");
         for field in old.as_object().expect("an object").keys() {
-            assert!(new.get(field).is_some(), "{directory}/{field} is gone");
+            // `is_extended` said nothing about the results, only how the command was typed.
+            assert!(
+                new.get(field).is_some() || field == "is_extended",
+                "{directory}/{field} is gone"
+            );
         }
         for field in ["engine", "ids", "inputs", "plan"] {
             assert_includes(&new[field], &old[field], &format!("{directory}/{field}"));

@@ -3,6 +3,7 @@
 mod busy_fleets;
 mod extensions;
 mod my_policy;
+mod protocols;
 mod readme;
 mod recordings;
 mod reference;

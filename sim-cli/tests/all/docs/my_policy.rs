@@ -96,13 +96,14 @@ fn assert_another_build_simulates_again(original: &Path, setting: &str) {
         .expect("a file");
     std::io::Write::write_all(&mut file, b"x").expect("written");
     drop(file);
-    let mut runs = Vec::new();
+    let mut moves = Vec::new();
     for program in [original, original, &changed] {
         let (code, _, stderr) = output(program, &sandbox.path(""), "sweep sweep.toml --out out");
         assert_eq!(code, 0, "{stderr}");
-        runs.push(sandbox.journal("out").len());
+        moves.push(stderr.contains("Moved"));
     }
-    assert!(runs[0] == runs[1] && runs[2] == 2 * runs[0], "{runs:?}");
+    assert_eq!(moves, [false, false, true]);
+    assert!(sandbox.journal("out") != sandbox.journal("out/previous-1"));
     sandbox.assert_rejects("sweep out", "a stored scenario is invalid");
 }
 

@@ -169,7 +169,8 @@ impl Scenario {
             let FaultKind::Network { network } = &fault.kind else {
                 continue;
             };
-            let delays_heartbeats = self.heartbeat.is_on && network.affects(Channel::Heartbeats);
+            let delays_heartbeats = (self.heartbeat.is_on || self.has_protocol())
+                && network.affects(Channel::Heartbeats);
             let delays_gossip = self.has_peer_messages() && network.affects(Channel::Gossip);
             if delays_heartbeats || delays_gossip {
                 total_ns = total_ns.saturating_add(network.delay_ns.unwrap_or(0));

@@ -10,12 +10,45 @@
 //! the pod at the end of `termination_grace`. Sources: "Pod Lifecycle" on kubernetes.io, and the kubelet's `killContainer`.
 
 use crate::config::Scenario;
+use crate::settings::prelude::*;
 use crate::util::time::{Nanos, SECOND};
 
 /// The default of `terminationGracePeriodSeconds`.
 const DEFAULT_TERMINATION_GRACE_NS: Nanos = 30 * SECOND;
 /// The shortest time from TERM to KILL, which is the kubelet's `minimumGracePeriodInSeconds`.
 const MIN_TERM_TO_KILL_NS: Nanos = 2 * SECOND;
+
+/// The timers that Kubernetes applies to servers that are pods.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct PodTimers {
+    /// The value of `termination_grace`, if the scenario states one.
+    pub termination_grace_ns: Option<Nanos>,
+    /// Whether the scenario describes stored results whose pods had neither a `termination_grace` nor a Lease.
+    pub are_missing: bool,
+}
+
+impl Settings for PodTimers {
+    fn keys(&mut self, keys: &mut KeyVisitor<'_, '_, '_>) {
+        let termination_grace_ns = &mut self.termination_grace_ns;
+        rows! {
+            keys;
+            /// Time from the start of a `restart` or a `remove` until a pod is killed and loses its remaining requests. It is
+            /// `terminationGracePeriodSeconds` in Kubernetes, and includes the `preStop` sleep, which is the fault's `grace`.
+            "termination_grace" => termination_grace_ns = None,
+                Requires(&[Prerequisite::Pods], optional(POSITIVE_TIME)), "30s, plus the sleep if that is 30s or more";
+        }
+    }
+}
+
+/// Only a stated period enters the hash of the settings, which identifies stored runs.
+impl serde::Serialize for PodTimers {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.termination_grace_ns {
+            Some(period_ns) => (u8::MAX, period_ns).serialize(serializer),
+            None => serializer.serialize_unit(),
+        }
+    }
+}
 
 /// How the servers of a scenario shut down.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -56,7 +89,7 @@ impl ShutdownRule {
         Self {
             are_pods,
             default_wait_ns,
-            termination_grace_ns: scenario.termination_grace_ns,
+            termination_grace_ns: scenario.pod_timers.termination_grace_ns,
         }
     }
 

@@ -12,6 +12,7 @@ use bevy_ecs::prelude::*;
 
 use crate::config::Scenario;
 use crate::config::extension::{AnySettings, ExtensionConfig, TABLES};
+use crate::engine::network::NetworkState;
 use crate::engine::simulation::{RunError, Simulation};
 use crate::metrics::custom::{CUSTOM_METRICS, CustomMetric};
 use crate::settings::schema::Settings;
@@ -25,6 +26,10 @@ static REGISTERED: OnceLock<Vec<CustomExtension>> = OnceLock::new();
 pub trait Extension: Settings + Clone + Debug + Send + Sync + 'static {
     /// The metrics that the extension reports for each run.
     const METRICS: &[CustomMetric] = &[];
+
+    /// Whether the systems are a protocol, which sends messages through [`Network`](crate::engine::prelude::Network). A run
+    /// then has no `lead_in`, and reports the traffic of these messages.
+    const SENDS_MESSAGES: bool = false;
 
     /// Returns how many servers the systems may add in one run, which can be 0, if they act through
     /// [`Faults`](crate::engine::faults::Faults). Returns `None` if they do not, which simulates faster.
@@ -48,6 +53,10 @@ impl<E: Extension> AnySettings for E {
 
     fn count_spares(&self) -> Option<u32> {
         self.spare_servers()
+    }
+
+    fn sends_messages(&self) -> bool {
+        E::SENDS_MESSAGES
     }
 }
 
@@ -115,6 +124,11 @@ pub(in crate::engine) fn build_extensions(
     simulation: &mut Simulation,
     scenario: &Scenario,
 ) -> Result<Vec<CustomMetric>, RunError> {
+    if scenario.has_protocol() {
+        let state = NetworkState::new(simulation.world().resource());
+        simulation.world_mut().insert_resource(state);
+    }
+
     let mut metrics = Vec::new();
     for ExtensionConfig { name, settings, .. } in &scenario.extensions {
         let mut registered = CustomExtension::registered().iter();

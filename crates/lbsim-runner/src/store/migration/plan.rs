@@ -159,7 +159,7 @@ pub(super) fn reconstruct(
             continue;
         }
         defaults::state_waits_of_pods(&mut scenario);
-        scenario.lacks_pod_timers = true;
+        scenario.pod_timers.are_missing = true;
         id_by_planned_id.insert(&spec.id, id.clone());
         let spec = spec_by_id.entry(id.clone()).or_insert_with(|| RunSpec {
             id,
@@ -228,13 +228,8 @@ fn compute_id(scenario: &Scenario, inputs: &Inputs, engine: &str) -> String {
         scenario.cooldown_ns,
     );
     settings.remove(encode(&times).len());
-    // It also lacks the last fields.
-    let later_fields = (
-        scenario.always_has_baseline,
-        scenario.termination_grace_ns,
-        scenario.lacks_pod_timers,
-    );
-    settings.truncate(settings.len() - encode(&later_fields).len());
+    // It also lacks the last field, `always_has_baseline`.
+    settings.pop();
 
     let build = encode(&(SCHEMA, engine, &NAMES.metrics));
     digest(&[build, settings, encode(&(trace, binary))].concat())

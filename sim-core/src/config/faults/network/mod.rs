@@ -119,8 +119,15 @@ impl NetworkFault {
             && scenario.heartbeat.is_on
             && self.is_on_heartbeat_path(scenario, &sides);
         let affects_gossip = self.peers(scenario, index).is_some() && scenario.has_peer_messages();
+        let affects_protocol = self.affects(Channel::Heartbeats)
+            && scenario.has_protocol()
+            && sides.separate_node_from_server();
 
-        affects_requests || affects_checks || affects_heartbeats || affects_gossip
+        affects_requests
+            || affects_checks
+            || affects_heartbeats
+            || affects_gossip
+            || affects_protocol
     }
 
     /// Returns whether heartbeats, polls or a registry's updates cross the fault.
@@ -271,10 +278,13 @@ fn contains(ascending: &[Range<u32>], id: u32) -> bool {
     ascending.get(next).is_some_and(|ids| ids.start <= id)
 }
 
-/// One end of a message. The registry is the node [`REGISTRY_ID`].
-#[derive(Clone, Copy, Debug)]
-enum Host {
+/// One end of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Host {
+    /// A load balancer.
+    // The registry is the node `REGISTRY_ID`.
     Node(NodeId),
+    /// A server.
     Server(ServerId),
 }
 
@@ -325,7 +335,7 @@ impl Channel {
         }
     }
 
-    const fn route(self, from: Host, to: Host) -> Route {
+    pub(crate) const fn route(self, from: Host, to: Host) -> Route {
         Route {
             channel: self,
             from,
