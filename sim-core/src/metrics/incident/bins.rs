@@ -249,6 +249,17 @@ impl ArrivalBins {
         }
     }
 
+    /// Returns whether a temporary fault is active at `engine_ns`, which is on the engine's clock.
+    #[inline]
+    pub(crate) fn is_during_fault(&self, engine_ns: Nanos) -> bool {
+        let next = self
+            .during_ns
+            .partition_point(|it| it.end + self.lead_in_ns <= engine_ns);
+        self.during_ns
+            .get(next)
+            .is_some_and(|it| it.start + self.lead_in_ns <= engine_ns)
+    }
+
     /// Returns the start of the first stall of `server`, or of any if that is unknown, that overlaps `time_ns`.
     #[inline]
     fn first_stall_ns(&self, time_ns: &Range<Nanos>, server: Option<ServerId>) -> Option<Nanos> {

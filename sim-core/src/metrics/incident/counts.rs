@@ -86,6 +86,9 @@ pub(crate) struct ByArrival {
     histograms: Vec<LatencyHistogram>,
     /// The latencies of each interval.
     intervals: Vec<CoarseHistogram>,
+    /// The latencies of the requests that arrive while a temporary fault is active. Those that the fault meets in flight
+    /// are left out, because they are longer than usual even if the fault does nothing.
+    during: LatencyHistogram,
 }
 
 impl ByArrival {
@@ -132,6 +135,9 @@ impl ByArrival {
         let bin = &bins.bins[index];
         self.intervals[bin.interval].record(latency_ns);
         self.histograms[bin.histogram].record(latency_ns);
+        if bins.is_during_fault(time_ns.start) {
+            self.during.record(latency_ns);
+        }
 
         // A request that timed out got no response, so it misses a limit above the timeout too.
         let is_timed_out = outcome == RequestOutcome::TimedOut;
@@ -191,6 +197,7 @@ impl ByArrival {
     /// Adds the counts of another task to these.
     pub(crate) fn absorb(&mut self, mut other: Self) {
         self.failures.merge(&other.failures);
+        self.during.merge(&other.during);
         for (class, added) in other.classes {
             match self.classes.get_mut(&class) {
                 Some(sum) => sum.absorb(added),
@@ -481,7 +488,7 @@ impl Counts<'_> {
         }
         let outages_ns = unite(outages_ns, window_ns.end);
 
-        result.during_latency = (&self.latencies(during_ns)).into();
+        result.during_latency = (&self.counts.during).into();
         result.afterward_latency = (&self.latencies(&afterward_ns)).into();
         for (class, kind) in result.kinds.iter_mut().enumerate() {
             let counts = self.select(Some(class));
