@@ -21,12 +21,15 @@ impl Extension for Thresholds {
     fn build(&self, simulation: &mut Simulation) -> Result {
         let Self { load, avoids } = *self;
         let nodes = simulation.context().nodes;
-        let mut reported = vec![false; simulation.context().servers as usize];
+        let mut reported = vec![Some(false); simulation.context().servers as usize];
 
         let report = move |fleet: Fleet, mut network: Network<bool>| {
             for ((id, server), reported) in fleet.servers().zip(&mut reported) {
                 let is_busy = server.load() > load;
-                if std::mem::replace(reported, is_busy) != is_busy {
+                // A server that is down can send nothing, so it reports again when it is back.
+                if !server.up {
+                    *reported = None;
+                } else if reported.replace(is_busy) != Some(is_busy) {
                     for node in (0..nodes).map(NodeId) {
                         network.send(Host::Server(id), Host::Node(node), 1, is_busy);
                     }

@@ -224,11 +224,16 @@ impl Percentiles {
         };
         checker.check(has_valid_count, "", &[], message);
 
-        let message = ErrorMessage::new("no log-normal distribution matches these values")
-            .allowed(
-                "values that increase with the percentile, with a p99 of at most 15 times the mean",
-            )
-            .help("for a tail that is this steep, use service_time.empirical");
+        let message = ErrorMessage::new("no log-normal distribution matches these values");
+        let message = if points.len() > 2 {
+            message
+                .allowed("values that increase with the percentile, and less steeply between the last two")
+                .help("the last two continue into the tail, so add a higher one, such as p999, or use service_time.empirical")
+        } else {
+            message
+                .allowed("values that increase with the percentile, with a p99 of at most 15 times the mean")
+                .help("for a tail that is this steep, use service_time.empirical")
+        };
         // A dashboard rounds, so some neighbors may be equal.
         let is_rising = points.is_sorted_by(|low, high| low.1 <= high.1)
             && (points.len() < 2 || points[0].1 < points[points.len() - 1].1);

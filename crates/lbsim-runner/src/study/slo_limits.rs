@@ -117,6 +117,15 @@ mod tests {
     }
 
     #[test]
+    fn a_file_cannot_lose_its_availability_to_its_error_rate() {
+        let text = "workload.arrivals.poisson.rate = '50%'
+            servers = [{ count = 2, concurrency = 2, service_time = '1ms' }]
+            slo = { availability = '99.9%', error_rate = '5%' }";
+        let errors = Study::parse(text, &[], &|_| unreachable!()).expect_err("two limits");
+        assert_eq!(errors[0].key, "slo.error_rate");
+    }
+
+    #[test]
     fn an_availability_is_no_error_rate() {
         for (text, is_valid) in [("49.9%", true), ("50%", false), ("errors<=99.9%", false)] {
             assert_eq!(text.parse::<Slo>().is_ok(), is_valid, "{text}");

@@ -107,8 +107,9 @@ fn expand_limits(value: &Value) -> Option<Value> {
     entry.key.clone_from(&name);
     entry.node.value = limit.into();
     // The entry of an override follows that of the file, and replaces it.
-    if let [earlier, _] =
+    if let [earlier, later] =
         Vec::from_iter((0..entries.len()).filter(|index| entries[*index].key == name))[..]
+        && entries[earlier].node.location.layer != entries[later].node.location.layer
     {
         entries.remove(earlier);
     }
