@@ -60,4 +60,5 @@ module.exports = [
   ...shareScope(site, player),
   ...shareScope(tests, [...player, ...report, ...page, ...site]),
   { files: [WORKER], languageOptions: { globals: globals.worker } },
+  { files: ['**/*.mjs'], languageOptions: { sourceType: 'module', globals: globals.node } },
 ];

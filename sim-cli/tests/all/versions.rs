@@ -166,3 +166,33 @@ fn a_faster_file_stays_second_and_a_point_without_a_fault_has_a_difference() {
     let screen = sandbox.stdout("sweep main.toml pr.toml --fault none,crash");
     assert!(!screen.contains("unknown"), "{screen}");
 }
+
+#[test]
+fn a_long_value_is_shown_whole_and_a_difference_names_its_baseline() {
+    let formula = |end| {
+        format!("policy.mine.lowest = '(active + 1) / weight * (1 + 0.25 * latency_ms) + {end}'")
+    };
+    let file = |end, policy| {
+        MAIN.replace(
+            "policy = 'round_robin'",
+            &format!("{}\npolicy.{policy} = {{}}", formula(end)),
+        )
+    };
+    let sandbox = with_versions(&file(22, "c3"));
+    sandbox.write("main.toml", &file(11, "random"));
+
+    let screen = sandbox.stdout("sweep main.toml pr.toml --out out");
+    for text in [&screen, &sandbox.read("out/report.html")] {
+        assert_contains(
+            text,
+            &["latency_ms) + 11", "latency_ms) + 22", "COMPARED WITH"],
+        );
+    }
+    let differences = screen.split("COMPARED WITH").nth(1).expect("a table");
+    assert!(
+        differences
+            .lines()
+            .any(|line| line.contains("c3") && line.contains("random")),
+        "{screen}"
+    );
+}

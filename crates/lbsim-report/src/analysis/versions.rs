@@ -12,7 +12,7 @@ use sim_core::util::statistics::Interval;
 use super::report::{Cell, Row, Selection};
 
 /// What differs between the files of `lbsim sweep main.toml pr.toml`, and how that changes the results.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct VersionComparison {
     /// Each key that differs and that has an effect in some file, with what each file says about it.
     pub keys: Vec<(String, Vec<StatedValue>)>,
@@ -23,7 +23,7 @@ pub struct VersionComparison {
 }
 
 /// What one file says about a key.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatedValue {
     /// The file sets this value, or an option gives it these values.
     Set(String),
@@ -34,7 +34,7 @@ pub enum StatedValue {
 }
 
 /// How the results of one point differ from those of its baseline in the first file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PointChange {
     /// The index of the point.
     pub point: usize,

@@ -80,7 +80,8 @@ pub struct Line {
 }
 
 impl Line {
-    pub(super) fn with_names(&self) -> Text {
+    /// Returns the text after the names of its points.
+    pub fn with_names(&self) -> Text {
         match &self.names[..] {
             [] => self.text.clone(),
             names => Text::join_truncated(names) + ": " + &self.text,

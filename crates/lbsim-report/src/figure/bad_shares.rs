@@ -2,9 +2,10 @@
 //! its outages. A value never mixes an outage with healthy time, or the time before a fault with the time after it.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use sim_core::config::Scenario;
-use sim_core::metrics::incident::{IncidentResult, StepRequests, Timeline};
+use sim_core::metrics::incident::{IncidentResult, StepRequests, Timeline, ends_outage};
 use sim_core::model::slo_limit::SloLimit;
 use sim_core::util::time::{Nanos, seconds};
 
@@ -26,7 +27,7 @@ pub(super) struct BadShare {
     follows_change: bool,
     /// Whether the steps have any requests, even if all of them belong to an adjacent outage.
     has_traffic: bool,
-    requests: f64,
+    pub requests: f64,
     pub bad: f64,
 }
 
@@ -62,29 +63,57 @@ impl BadShare {
     }
 }
 
-/// Lists the shares of failed requests in `run`, which is a run of `scenario`. They come from the intervals of
-/// its timeline before the incident, and wherever the run has stored no steps.
-pub(super) fn list_error_shares(run: &IncidentResult, scenario: &Scenario) -> Vec<BadShare> {
-    let mut counts = list_intervals(&run.timeline);
-    let is_on_errors = |limit: &SloLimit| matches!(limit, SloLimit::Errors { class: None, .. });
-    if let Some(limit) = run.limits.iter().position(is_on_errors)
-        && let Some(steps) = run.list_steps(scenario, limit)
-    {
-        counts.retain(|interval| interval.time_ns.end <= run.start_ns);
-        counts.extend(steps);
-    }
-    split_at_outages(&counts, &run.outages_ns)
+/// A run whose line a chart draws.
+#[derive(Clone, Copy)]
+pub(super) struct DrawnRun<'r> {
+    pub run: &'r IncidentResult,
+    /// The runs with which it can share outages, including itself.
+    pub all: &'r [Arc<IncidentResult>],
+    pub scenario: &'r Scenario,
+    /// Whether the downtime is only a lower bound.
+    pub is_unrecovered: bool,
 }
 
-/// Lists the shares of the requests that are too slow for the limit at the index `limit`, from the start of the
-/// incident on. The list is empty if the run has stored no steps.
-pub(super) fn list_slow_shares(
-    run: &IncidentResult,
-    scenario: &Scenario,
-    limit: usize,
-) -> Vec<BadShare> {
-    let steps = run.list_steps(scenario, limit).unwrap_or_default();
-    split_at_outages(&steps, &run.outages_ns)
+impl DrawnRun<'_> {
+    /// Lists the shares of failed requests. They come from the intervals of the timeline before the incident, and wherever
+    /// the run has stored no steps.
+    pub(super) fn list_error_shares(self) -> Vec<BadShare> {
+        let mut counts = list_intervals(&self.run.timeline);
+        let is_on_errors = |limit: &SloLimit| matches!(limit, SloLimit::Errors { class: None, .. });
+        if let Some(limit) = self.run.limits.iter().position(is_on_errors)
+            && let Some(steps) = self.list_steps(limit)
+        {
+            counts.retain(|interval| interval.time_ns.end <= self.run.start_ns);
+            counts.extend(steps);
+        }
+        self.split(&counts)
+    }
+
+    /// Lists the shares of the requests that are bad for the limit at the index `limit`, from the start of the
+    /// incident on. The list is empty if the run has stored no steps.
+    pub(super) fn list_shares(self, limit: usize) -> Vec<BadShare> {
+        self.split(&self.list_steps(limit).unwrap_or_default())
+    }
+
+    fn list_steps(self, limit: usize) -> Option<Vec<StepRequests>> {
+        let all: Vec<_> = self.all.iter().map(AsRef::as_ref).collect();
+        self.run.list_steps(self.scenario, &all, limit)
+    }
+
+    /// Divides `steps` at the outages. An outage that has not ended lasts beyond its last bad request.
+    fn split(self, steps: &[StepRequests]) -> Vec<BadShare> {
+        let mut outages_ns = self.run.outages_ns.clone();
+        if self.is_unrecovered
+            && let (Some(outage), Some(last)) = (outages_ns.last_mut(), steps.last())
+        {
+            let later = steps.iter().filter(|step| step.time_ns.start >= outage.end);
+            let gap_ns = last.time_ns.end.saturating_sub(outage.end);
+            if !ends_outage(gap_ns, later.map(|step| step.count).sum()) {
+                outage.end += gap_ns;
+            }
+        }
+        split_at_outages(steps, &outages_ns)
+    }
 }
 
 fn list_intervals(timeline: &Timeline) -> Vec<StepRequests> {

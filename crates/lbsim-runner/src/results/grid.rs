@@ -17,7 +17,8 @@ use crate::sweep::values::{Quantity, Unit};
 /// several of these keys, the report compares the values of the key that is listed first.
 ///
 /// A variant is a named combination of values in a `[[zip]]` table.
-const ALTERNATIVES: [&str; 3] = [POLICY, VARIANT, "design"];
+const ALTERNATIVES: [&str; 3] = [POLICY, VARIANT, DESIGN];
+const DESIGN: &str = "design";
 
 /// One thing that a sweep varies, either the policy or a scenario key, with its distinct values.
 #[derive(Clone, Debug)]
@@ -126,7 +127,7 @@ fn number_to_sort_by(value: &str, is_fraction: bool) -> f64 {
 }
 
 /// All points of the results, arranged as one table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Grid {
     /// The dimensions whose values label the rows, from the outermost to the innermost. Empty if
     /// only the dimension in `columns` varies.
@@ -185,6 +186,21 @@ impl Grid {
             .as_ref()
             .is_some_and(|columns| grid.changes_load(points, columns));
         grid
+    }
+
+    /// Returns the grid whose columns are the designs, so that equal cases stand side by side. Returns `None` unless the
+    /// sweep varies the design and something else.
+    pub fn pivot_to_designs(&self) -> Option<Self> {
+        let mut rows: Vec<Dimension> = self.dimensions().cloned().collect();
+        let designs = rows.remove(rows.iter().position(|it| it.key == DESIGN)?);
+        (!rows.is_empty()).then(|| Self {
+            cells: arrange_cells(designs.positions.len(), &rows, Some(&designs)),
+            compares_rows: self.compared().is_some_and(|it| it.key != DESIGN),
+            rows,
+            columns: Some(designs),
+            comparisons: self.comparisons.clone(),
+            has_unequal_load: false,
+        })
     }
 
     /// Returns whether the traffic differs along `axis`, although its key does not set the traffic.

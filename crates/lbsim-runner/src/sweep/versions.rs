@@ -64,7 +64,7 @@ impl SweepFile {
     }
 
     /// Compares each of `points` with the point of the first file that has the same values on the other axes, and the same
-    /// policy. If that file lacks the policy, its first policy is the baseline.
+    /// policy. See [`find_baseline`] for a policy that this file lacks.
     pub(super) fn compare_with_first_version(&self, points: &mut [PlannedPoint]) {
         let Some(last) = points.last() else {
             return;
@@ -72,14 +72,54 @@ impl SweepFile {
         // The files vary slowest, so each file has a block of the combinations.
         let block = (last.combination + 1) / self.axes[0].keys[0].values.len() as u64;
 
+        let find_range = |points: &[PlannedPoint], combination| {
+            points.partition_point(|point| point.combination < combination)
+                ..points.partition_point(|point| point.combination <= combination)
+        };
+
         for index in 0..points.len() {
-            let combination = points[index].combination % block;
-            let start = points.partition_point(|point| point.combination < combination);
-            let mut candidates = points[start..]
+            let combination = points[index].combination;
+            let [first, own] = [combination % block, combination].map(|it| find_range(points, it));
+            let [first_labels, own_labels]: [Vec<&str>; 2] = [&first, &own].map(|range| {
+                points[range.clone()]
+                    .iter()
+                    .map(|point| &*point.label)
+                    .collect()
+            });
+            let offset = find_baseline(&points[index].label, &own_labels, &first_labels);
+            points[index].baseline = Some(first.start + offset);
+        }
+    }
+}
+
+/// Returns the index in the policies of the `first` file with which `policy` is compared, which is one of the `own`
+/// policies of its file. That is the same policy, or else the one that it replaces, or else the first.
+fn find_baseline(policy: &str, own: &[&str], first: &[&str]) -> usize {
+    if let Some(same) = first.iter().position(|other| *other == policy) {
+        return same;
+    }
+    let added = own.iter().filter(|other| !first.contains(other));
+    let removed = (0..first.len()).filter(|index| !own.contains(&first[*index]));
+    let replaced = added.zip(removed).find(|(other, _)| **other == policy);
+    replaced.map_or(0, |(_, index)| index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_policy_is_compared_with_the_one_that_it_replaces() {
+        for (own, expected) in [
+            (&["c", "b", "a"][..], &[2, 1, 0][..]),
+            (&["a", "b", "x"], &[0, 1, 2]),
+            (&["x", "a", "y"], &[1, 0, 2]),
+            (&["a", "b", "c", "x"], &[0, 1, 2, 0]),
+        ] {
+            let baselines = own
                 .iter()
-                .take_while(|it| it.combination == combination);
-            let offset = candidates.position(|point| point.label == points[index].label);
-            points[index].baseline = Some(start + offset.unwrap_or(0));
+                .map(|policy| find_baseline(policy, own, &["a", "b", "c"]));
+            assert_eq!(Vec::from_iter(baselines), expected, "{own:?}");
         }
     }
 }

@@ -49,7 +49,7 @@ impl Session {
         // The user cannot look up the key of a table that the file does not have yet.
         let error = invalid.errors.first()?;
         let problem = match edits {
-            [Edit::Add { add, .. }] if error.key.starts_with(add) => error.problem.clone(),
+            [.., Edit::Add { add, .. }] if error.key.starts_with(add) => error.problem.clone(),
             _ => error.message(),
         };
         Some(match &error.fix {

@@ -18,7 +18,7 @@ pub(super) struct Choices<'s> {
     tour: toml::Value,
     /// The scenarios that the tour uses in addition to the bundled examples, by name.
     tour_scenarios: toml::Value,
-    /// The Markdown of the guide to which the tour links at its end. `lbsim ui` has no other
+    /// The HTML of the guide to which the tour links at its end. `lbsim ui` has no other
     /// documentation to link to, because it works offline.
     guide: &'static str,
 }
@@ -54,7 +54,7 @@ impl<'s> Choices<'s> {
             examples: examples(),
             tour: tour.remove("step").expect("tour.toml has steps"),
             tour_scenarios: tour.remove("scenarios").expect("tour.toml has scenarios"),
-            guide: include_str!(concat!("../../", env!("LBSIM_GUIDE"))),
+            guide: include_str!(concat!(env!("OUT_DIR"), "/guide.html")),
         }
     }
 }

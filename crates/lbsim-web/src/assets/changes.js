@@ -76,7 +76,7 @@ const requestSingleChange = buildChange => requestChange(Symbol(), buildChange);
  * impossible. It can also return `onResults`, which is called with the complete animation.
  *
  * Changes wait while a request is running, and a newer one replaces a waiting one with the same
- * `key`. Consecutive changes with the same `key` form one undo step.
+ * `key`. Consecutive changes with the same `key` form one undo step, unless the user has typed them.
  */
 async function requestChange(key, buildChange) {
   pendingChanges.set(key, buildChange);
@@ -152,7 +152,7 @@ async function loadAnimation(key, { sides = current.sides, edits = [], onResults
 function recordVersion(key, version) {
   const isChanged = current.toml !== null && !isSameVersion(version, current);
   if (isChanged) {
-    if (key !== lastChangeKey) undoStack.push(current);
+    if (key !== lastChangeKey || key === 'text') undoStack.push(current);
     lastChangeKey = key;
     redoStack = [];
   }

@@ -30,11 +30,18 @@ async function decodeState(text) {
 /** Returns the name under which the scenario is saved: that of its file, or else its own name. */
 const fileName = () => history.state?.file ?? `${animation?.name ?? 'fleet'}.toml`;
 
+/** Says where the files that the scenario reads must be. It is empty if there are none. */
+function describeFiles() {
+  const paths = animation?.files.map(path => `\`${path}\``).join(' and ');
+  return paths ? `The scenario looks for ${paths} from the directory in which you save it.` : '';
+}
+
 function saveScenario(toml) {
   const download = fileName();
   const href = URL.createObjectURL(new File([toml], download));
   createElement('a', { href, download }).click();
   URL.revokeObjectURL(href);
+  if (describeFiles()) notify(describeFiles());
 }
 
 /** Offers to save a scenario that is too large to animate, and to run it on the command line. */

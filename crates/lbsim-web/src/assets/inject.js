@@ -10,18 +10,53 @@ const tomlDuration = time_s => quote(`${time_s}s`);
 
 const hasPlaybackEnded = () => player.t > animation.duration_s - animation.step_s;
 
-/** Returns when a new fault starts: now, or in the middle of the run if the playback has ended. */
+/** Returns the earliest start of a fault that the results count. */
+const findMeasuredStart = () => (animation.is_warmup_stated ? animation.warmup_s : 0);
+
+/** Returns when a new fault starts: now, after the warm-up, or in the middle of the run if the playback has ended. */
 function findFaultStart() {
   const { warmup_s, duration_s } = animation;
-  return Number((hasPlaybackEnded() ? (warmup_s + duration_s) / 2 : player.t).toFixed(3));
+  const now_s = hasPlaybackEnded() ? (warmup_s + duration_s) / 2 : player.t;
+  return Math.max(findMeasuredStart(), Number(now_s.toFixed(3)));
 }
 
-/** Returns the change that adds a fault. A temporary one lasts a fifth of the run. */
-function changeForNewFault(faultToml, isTemporary = true) {
-  const length_s = Number((animation.duration_s / 5).toPrecision(4));
+/**
+ * Returns the change that adds a fault. A temporary one lasts a fifth of the run. `pins` are edits that keep the
+ * past as it is, and so is the lead-in, which a fault with a stated time would turn off.
+ */
+function changeForNewFault(faultToml, { isTemporary = true, pins = [] }) {
+  const { duration_s, lead_in_s } = animation;
+  const length_s = Number((duration_s / 5).toPrecision(4));
   const durationKey = isTemporary ? `for = ${tomlDuration(length_s)}, ` : '';
   const to = `{ at = ${tomlDuration(findFaultStart())}, ${durationKey}${faultToml} }`;
-  return { edits: [{ add: 'faults', to }] };
+  const leadIn = lead_in_s ? setEdit('lead_in', tomlDuration(lead_in_s)) : [];
+  return { edits: [...leadIn, ...pins, { add: 'faults', to }] };
+}
+
+/**
+ * Returns the edits that write into the text which servers the past faults have hit in the simulation. Without them,
+ * a new fault at the servers `[first, last]` could move a fault that is aimed at the busiest. Returns `null` if the
+ * text cannot say that.
+ */
+function pinPastFaults([first, last]) {
+  const { events, sides } = animation;
+  const aimed = events.filter(event => event.is_aimed && event.from_s <= findFaultStart());
+  const isMoved = event => {
+    const versions = [event.ids, ...sides.map(side => idsOn(side, event))];
+    const overlaps = versions.flat().some(([from, to]) => from <= last && first <= to);
+    return overlaps && new Set(versions.map(String)).size > 1;
+  };
+  if (!aimed.some(isMoved)) return [];
+
+  const edits = [];
+  for (const event of aimed.filter(({ stated, fault }) => stated.index === fault)) {
+    const [[from, to], ...others] = sides.flatMap(side => idsOn(side, event));
+    if (others.some(range => String(range) !== String([from, to]))) return null;
+    edits.push(
+      ...setEdit(`faults.${event.fault}.${event.kind}.servers`, quote(`${from}..${to + 1}`)),
+    );
+  }
+  return edits;
 }
 
 /** Returns the first and the last ID in a text such as `3` or `3-5`, or `null` for another text. */
@@ -42,7 +77,12 @@ function changeForTargets(kind, text, describe) {
     const range = count > 1 ? `an ID from 0 to ${count - 1}, a range such as 0-1` : 'the ID 0';
     return { refusal: `Enter ${range}, or a share such as 30%.` };
   }
-  return changeForNewFault(describe(quote(ids ? `${ids[0]}..${ids[1] + 1}` : text.trim())));
+
+  const pins = kind === 'servers' ? pinPastFaults(ids ?? [0, count - 1]) : [];
+  if (!pins)
+    return { refusal: 'This would move the earlier fault at the busiest servers. Select others.' };
+  const targets = quote(ids ? `${ids[0]}..${ids[1] + 1}` : text.trim());
+  return changeForNewFault(describe(targets), { pins });
 }
 
 const onServers = describe => () => changeForTargets('servers', $('#servers').value, describe);
@@ -74,12 +114,12 @@ const FAULTS = {
 function changeForMoreServers() {
   const [{ count, by_zone }] = animation.groups;
   const extra = tomlCount(count, by_zone, number => Math.ceil(number / 10));
-  return changeForNewFault(`add = { count = ${extra} }`, false);
+  return changeForNewFault(`add = { count = ${extra} }`, { isTemporary: false });
 }
 
-/** Requests the `change` of a new fault. If the playback has ended, it resumes at that fault. */
+/** Requests the `change` of a new fault. If that fault does not start now, the playback resumes at it. */
 function injectFault(change) {
-  if (hasPlaybackEnded()) {
+  if (hasPlaybackEnded() || player.t < findMeasuredStart()) {
     player.seek(findFaultStart());
     player.play(player.allowsMotion);
   }
@@ -136,7 +176,8 @@ let checkedTime_s = 0;
 function showMoment(shown, i) {
   if (isStory() || !animation) return;
   const start_s = findFaultStart();
-  $('#when').textContent = `at ${start_s.toFixed(1)} s`;
+  $('#when').textContent =
+    `at ${start_s.toFixed(1)} s${player.t < findMeasuredStart() ? ', after the warm-up' : ''}`;
 
   // The time matters only if a new fault can collide with another.
   const hasMoved = Math.abs(start_s - checkedTime_s) > (player.isPlaying ? CHECK_INTERVAL_S : 0);
@@ -210,6 +251,12 @@ function openFault({ stated, kind, factor }) {
   const deletion = { edits: [{ remove: path }] };
   form.onsubmit = event => {
     event.preventDefault();
+    const from_s = Number(form.elements.from.value);
+    if (from_s < findMeasuredStart() && stated.at_s >= findMeasuredStart()) {
+      $('#fault-error').textContent =
+        `The results leave out the warm-up. Start at ${animation.warmup_s} s or later.`;
+      return;
+    }
     return submitFault({ edits: fields.flatMap(editField) });
   };
   $('#delete').onclick = () => submitFault(deletion);

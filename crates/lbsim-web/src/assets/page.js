@@ -112,9 +112,7 @@ async function start() {
   const choices = await (await callApi('/choices')).json();
   ({ policies, examples, tour } = choices);
   tourScenarios = choices.tour_scenarios;
-  guideUrl = isSite
-    ? 'docs/guides/your-system.html'
-    : URL.createObjectURL(new Blob([choices.guide], { type: 'text/plain;charset=utf-8' }));
+  $('#guide article').innerHTML = choices.guide;
   $('#examples').onclick = chooseExample;
   addEventListener('popstate', followHistory);
 
@@ -133,6 +131,14 @@ function showStartFailure(error) {
     showOnlyText();
   }
   notify(describeFailure(error));
+
+  // A restarted `lbsim ui` prints an address with a new token. The text moves to that entry.
+  const { file } = history.state ?? {};
+  addEventListener('popstate', () => {
+    if (toml !== undefined && !history.state && !location.hash.includes('.'))
+      history.replaceState({ toml: editorText(), sides, file }, '');
+    location.reload();
+  });
 }
 
 /** Shows the view of the current history entry. */

@@ -137,26 +137,23 @@ function handlePickerKey(event, search, list) {
 let policies = [];
 let examples = [];
 
-/** Returns the names of the `[policy.NAME]` sections in a scenario. */
-const policySections = toml =>
-  [...toml.matchAll(/^\s*\[policy\.(?:([\w-]+)|"(.+?)")\]/gm)].map(
-    ([, name, quoted]) => name ?? quoted,
-  );
-
 /**
  * Returns the change that shows another policy on a side. If the other side shows that policy, the
- * two swap. All policies shown are added to the scenario, so that `lbsim run` compares them too.
+ * two swap. A single side gets a second one. All policies shown are added to the scenario, so that `lbsim run` compares them too.
  */
 function changeForPolicy(side, name) {
   const shown = animation.sides.map(({ policy }) => policy);
-  const sides = shown.map(policy => (policy === name ? shown[side] : policy)).with(side, name);
+  const sides =
+    shown.length === 1
+      ? [...new Set([...shown, name])]
+      : shown.map(policy => (policy === name ? shown[side] : policy)).with(side, name);
   return { sides, edits: sides.map(policy => ({ policy })) };
 }
 
 function choosePolicy(side) {
   if (scenarioErrors.length) return notify(FIX_ERRORS_FIRST);
 
-  const custom = policySections(current.toml).filter(name =>
+  const custom = animation.defined_policies.filter(name =>
     policies.every(builtIn => builtIn.name !== name),
   );
   const entries = [

@@ -7,7 +7,7 @@ const CHECK_DELAY_MS = 100;
 
 /** Turns a message of the program into a sentence. */
 const formatRefusal = message =>
-  `Not possible here: ${message.replaceAll('`', '')}${message.endsWith('?') ? '' : '.'}`;
+  `Not available: ${message.replaceAll('`', '')}${message.endsWith('?') ? '' : '.'}`;
 
 /**
  * Resolves to the reason why each of `changes` is impossible, or `null` for a possible one. A change

@@ -31,13 +31,15 @@ function scheduleRun() {
   }, 2000);
 }
 
-function showRun({ errors, text = errors[0].text, replications, rows = [], failed = [] }) {
+function showRun({ errors, text = errors[0].text, rows = [], failed = [] }) {
   $('#compared').hidden = false;
-  $('#runs').textContent = replications ? pluralize(replications, 'replication') : '';
   $('#warnings').textContent = [
     ...animation.warnings,
     ...failed.map(assertion => `[expect] ${assertion}`),
   ].join('\n');
   $('#ranking').replaceChildren(...withCodeSpans(text));
   $('#results').replaceChildren(...rows.map(cells => tableRow(...cells)));
+  // A verdict may wrap, but a number stays with its interval.
+  for (const cell of $('#results').querySelectorAll('td'))
+    cell.classList.toggle('words', /^[a-z]/.test(cell.textContent));
 }

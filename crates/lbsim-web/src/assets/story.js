@@ -4,8 +4,6 @@
 
 let tour = [];
 let tourScenarios;
-/** The address of the guide "Model your own system", to which the last step links. */
-let guideUrl;
 const isStory = () => document.body.dataset.view === 'story';
 
 /** Returns the first paragraph of the comment at the top of a scenario file. */
@@ -17,6 +15,10 @@ function showAbout() {
   document.title = name ? `lbsim: ${name}` : 'lbsim';
   $('#about h3').textContent = name;
   $('#about p').replaceChildren(...withCodeSpans(leadingComment(current.toml ?? '')));
+
+  const { file } = history.state ?? {};
+  const onDisk = file ? `To load changes of \`${file}\` on disk, restart \`lbsim ui\`.` : '';
+  $('#files').replaceChildren(...withCodeSpans(`${describeFiles()} ${onDisk}`.trim()));
 }
 
 /**
@@ -46,7 +48,17 @@ function showStep(stepIndex) {
 
   const isLast = stepIndex + 1 === tour.length;
   if (isLast) {
-    const link = createElement('a', { href: guideUrl, target: '_blank' }, 'Model your own system');
+    const link = createElement(
+      'a',
+      { href: 'docs/guides/your-system.html' },
+      'Model your own system',
+    );
+    // Only the website has the documentation.
+    link.onclick = event => {
+      if (isSite) return;
+      event.preventDefault();
+      $('#guide').showModal();
+    };
     $('#story-text').append(createElement('p', {}, 'The documentation continues with ', link, '.'));
   }
 

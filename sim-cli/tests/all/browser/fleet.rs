@@ -182,7 +182,7 @@ fn fix_errors_with_their_buttons(page: &mut Browser) {
 /// The page shows its results after two seconds without a change.
 fn compare_the_results_with_lbsim_run(page: &mut Browser) {
     page.wait("$('#results td')");
-    let shown = page.run("textsOf('#results td')");
+    let shown = page.run("textsOf('#results td:not(:last-child)')");
     let cells: Vec<&str> = shown
         .as_array()
         .expect("cells")
@@ -194,6 +194,10 @@ fn compare_the_results_with_lbsim_run(page: &mut Browser) {
     let toml = page.run("editorText()");
     let screen = run_scenario(toml.as_str().expect("text"), "");
     assert_contains(&screen, &cells);
+    assert_eq!(
+        page.run("$('#results').rows[1].lastChild.textContent"),
+        "5 x 10 s"
+    );
 }
 
 fn check_that_sliders_show_the_values_of_each_proxy(page: &mut Browser) {

@@ -5,6 +5,7 @@
 mod charts;
 mod controls;
 mod fleet;
+mod injection;
 mod layout;
 mod own_text;
 mod picture;

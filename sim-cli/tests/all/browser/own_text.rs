@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{SCENARIO, assert_text_contains, open_paused};
+use super::{SCENARIO, assert_text_contains, open_paused, start_browser, start_server};
 use crate::support::chromium::Browser;
+use crate::support::sandbox::Sandbox;
 
 /// Replaces the editor's text with `text`, as a paste does.
 fn paste(page: &mut Browser, text: &str) {
@@ -113,4 +114,26 @@ fn each_click_is_one_undo_step_and_changes_only_its_own_keys() {
     page.wait("current.toml.startsWith('# typed') && !isRequesting");
     assert_eq!(page.run("editorText() === current.toml"), true);
     assert_eq!(page.console, [""; 0]);
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn the_address_of_a_restarted_server_keeps_the_text() {
+    let sandbox = Sandbox::with_files(&[("twelve.toml", SCENARIO)]);
+    let start = |port: &str| {
+        start_server(&mut sandbox.command(&format!("ui twelve.toml --no-open --port {port}")))
+    };
+    let (server, url) = start("0");
+    let mut page = start_browser();
+    page.navigate(url.trim());
+    page.wait("isAnimating()");
+    let renamed = SCENARIO.replace("twelve", "renamed");
+    paste(&mut page, &renamed);
+
+    drop(server);
+    let (_server, url) = start(page.run("location.port").as_str().expect("a port"));
+    page.call("Page.reload", json!({}));
+    page.wait("findOne('#notice')?.textContent && !isAnimating()");
+    page.run(&format!("location.href = {}", json!(url.trim())));
+    page.wait("isAnimating() && animation.name === 'renamed'");
 }

@@ -281,3 +281,45 @@ fn reports_pass_axe_core() {
         page.assert_accessible(&write_report(&sandbox, arguments, out), arguments);
     }
 }
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_report_prints_its_folded_sections_and_the_keyboard_reaches_its_player() {
+    let mut page = open_report("run cluster");
+    page.run("findOne('details:has(.stage) summary').click()");
+    page.wait("findOne('.stage button')");
+
+    let count_visible = "findVisible('details:not(:has(.stage)) :is(table, dl)').length";
+    let on_screen = page.run(count_visible).as_u64();
+    page.call("Emulation.setEmulatedMedia", json!({ "media": "print" }));
+    assert!(page.run(count_visible).as_u64() > on_screen);
+    assert_eq!(
+        page.run("findOne('.settings table').checkVisibility()"),
+        true
+    );
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn designs_stand_side_by_side_and_the_row_names_stay_in_view() {
+    let mut page = open_report(
+        "sweep --design broadcast,gossip,subsets,polling --balancers 2,8 --servers 8 --fault none,crash \
+         --policy random,adaptive --duration 8s --replications 2",
+    );
+    let header =
+        page.run("textsOf('.answer table:has(caption) thead tr:last-child .number').slice(0, 4)");
+    assert_eq!(header, json!(["broadcast", "gossip", "subsets", "polling"]));
+
+    page.resize(PHONE);
+    page.run("findOne('.answer .scroll').scrollLeft = 1000");
+    page.wait("findOne('.answer .scroll').scrollLeft > 0");
+    for part in ["caption", "tbody th:last-of-type"] {
+        assert_eq!(
+            page.run(&format!(
+                "boxOf(findOne('.answer .scroll {part}')).left >= 0"
+            )),
+            true,
+            "{part}"
+        );
+    }
+}

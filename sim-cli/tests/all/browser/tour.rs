@@ -80,7 +80,7 @@ fn try_the_control_of_herding(page: &mut Browser) {
     assert_text_contains(&page.run("$('#learned').textContent"), "herding");
 
     // "Edit this scenario" compares the policies on the screen.
-    let policies = page.run("policySections(current.toml)");
+    let policies = page.run("animation.defined_policies");
     assert_eq!(policies, json!(["lowest_latency", "random"]));
 }
 
@@ -172,7 +172,6 @@ fn leave_the_tour(page: &mut Browser) {
     let arguments = command.as_str().expect("text").strip_prefix("lbsim run ");
     Sandbox::with_files(&[]).stdout(&format!("check {}", arguments.expect("a command")));
 
-    let link = page.run("$('#story-text a').href");
-    page.navigate(link.as_str().expect("a link"));
-    page.wait("document.body?.textContent.startsWith('# Model your own system')");
+    page.run("$('#story-text a').click()");
+    page.wait("$('#guide[open] h1').textContent === 'Model your own system'");
 }

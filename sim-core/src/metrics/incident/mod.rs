@@ -37,5 +37,6 @@ mod result;
 
 pub use aim::aim_faults;
 pub use baseline::{Baseline, BaselineRole, BaselineTotals, SharedBaseline, run_with_baseline};
+pub use outages::ends_outage;
 pub use pooled::{LimitCounts, StepCounts, StepRequests, find_pooled_outages_ns};
 pub use result::{IncidentResult, Requests, Timeline};

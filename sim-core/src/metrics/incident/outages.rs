@@ -181,6 +181,11 @@ fn find_stretches(steps: &[Step], budget: f64) -> Vec<bool> {
     is_counted
 }
 
+/// Returns whether a time of `gap_ns` with `requests`, of which none is bad, shows that an outage has ended.
+pub const fn ends_outage(gap_ns: Nanos, requests: u64) -> bool {
+    gap_ns >= MIN_GAP_NS && requests >= MIN_GAP_REQUESTS
+}
+
 /// Returns the time spans in which the requests of consecutive `steps` clearly exceed `budget`, each
 /// from its first to its last bad request.
 pub(crate) fn find_outages_ns(steps: &[Step], budget: f64) -> Vec<Range<Nanos>> {
@@ -193,9 +198,7 @@ pub(crate) fn find_outages_ns(steps: &[Step], budget: f64) -> Vec<Range<Nanos>> 
             continue;
         }
         match outages_ns.last_mut() {
-            Some(last)
-                if bad.first_ns < last.end + MIN_GAP_NS || gap_requests < MIN_GAP_REQUESTS =>
-            {
+            Some(last) if !ends_outage(bad.first_ns.saturating_sub(last.end), gap_requests) => {
                 last.end = last.end.max(bad.last_ns);
             }
             _ => outages_ns.push(bad.first_ns..bad.last_ns),

@@ -68,12 +68,14 @@ impl StepCounts {
         counts
     }
 
+    fn touches_own_outage(&self, step: &Step) -> bool {
+        let mut outages_ns = self.own_outages_ns.iter().flatten();
+        outages_ns.any(|outage| outage.start < step.end_ns && step.start_ns <= outage.end)
+    }
+
     /// Returns the counts in which each of the `steps` that touches an outage of the run is empty.
     fn without_own_outages(&self, steps: &[Step]) -> Self {
-        let is_kept = |step: &Step| {
-            let mut outages_ns = self.own_outages_ns.iter().flatten();
-            !outages_ns.any(|outage| outage.start < step.end_ns && step.start_ns <= outage.end)
-        };
+        let is_kept = |step: &Step| !self.touches_own_outage(step);
 
         let mut counts = self.clone();
         let others = counts
@@ -254,28 +256,64 @@ impl IncidentResult {
         self.outages_ns = unite([&self.outages_ns, outages_ns].concat(), Nanos::MAX);
     }
 
-    /// Returns the steps in which this run of `scenario` has found its outages, with the requests that are bad for
-    /// the limit at the index `limit`. Returns `None` if the run has not stored them all.
-    pub fn list_steps(&self, scenario: &Scenario, limit: usize) -> Option<Vec<StepRequests>> {
+    /// Returns whether several runs together have added to the downtime of this run.
+    pub fn has_pooled_outages(&self) -> bool {
+        self.steps
+            .own_outages_ns
+            .as_ref()
+            .is_some_and(|own_ns| *own_ns != self.outages_ns)
+    }
+
+    /// Returns the steps in which the outages of this run were found, with the requests that are bad for the limit at the
+    /// index `limit`. Returns `None` if the run has not stored them all.
+    ///
+    /// `runs` are all runs of `scenario`. If they have outages together, the steps outside the run's own outages hold their sum.
+    pub fn list_steps(
+        &self,
+        scenario: &Scenario,
+        runs: &[&Self],
+        limit: usize,
+    ) -> Option<Vec<StepRequests>> {
         let counts = &self.steps;
+        counts.own_outages_ns.as_ref()?;
         let empty_steps = list_empty_steps(scenario);
-        if counts.own_outages_ns.is_none() || counts.requests.len() != empty_steps.len() {
+        if counts.requests.len() != empty_steps.len() || limit >= counts.bad.len() {
             return None;
         }
 
-        let mut steps = Vec::new();
-        for (step, &requests) in empty_steps.iter().zip(counts.list_requests(limit)) {
-            steps.push(StepRequests {
-                time_ns: step.start_ns..step.end_ns,
-                follows_change: step.follows_change,
-                count: requests.into(),
-                bad: 0,
-            });
+        let mut steps = empty_steps.clone();
+        counts.add_to(&mut steps, limit);
+        if self.has_pooled_outages() && runs.len() > 1 {
+            let mut sums = empty_steps;
+            for run in select_counts(runs, &steps) {
+                run.without_own_outages(&steps).add_to(&mut sums, limit);
+            }
+            for (step, sum) in steps.iter_mut().zip(sums) {
+                if !counts.touches_own_outage(step) {
+                    *step = sum;
+                }
+            }
         }
-        for &[index, bad, _] in counts.bad.get(limit)? {
-            steps.get_mut(index as usize)?.bad = bad.into();
+
+        let mut listed: Vec<StepRequests> = Vec::new();
+        for step in steps {
+            // An outage of several runs starts at the end of the step with its first bad requests.
+            let starts_outage = self.outages_ns.iter().any(|it| it.start == step.start_ns);
+            match listed.last_mut() {
+                Some(last) if starts_outage && last.bad > 0 => {
+                    last.time_ns.end = step.end_ns;
+                    last.count += step.requests;
+                    last.bad += step.bad.count;
+                }
+                _ => listed.push(StepRequests {
+                    time_ns: step.start_ns..step.end_ns,
+                    follows_change: step.follows_change,
+                    count: step.requests,
+                    bad: step.bad.count,
+                }),
+            }
         }
-        Some(steps)
+        Some(listed)
     }
 }
 

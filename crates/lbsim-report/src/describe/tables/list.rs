@@ -118,12 +118,19 @@ fn metric_columns(
         }
     }
 
+    let mut all = selection.shown.iter().chain(&selection.minor);
+    let first_with_bound = all
+        .find(|metric| common_bound_ms(report, metric).is_some())
+        .map(|it| it.name);
     for metric in selection.secondary.iter().chain(&selection.minor) {
         let is_error_column = selection
             .errors
             .is_some_and(|errors| errors.name == metric.name);
         if !is_error_column {
-            columns.push(metric_column(CellStyle::new(metric, false)).optional());
+            let column = metric_column(CellStyle::new(metric, false));
+            // The row of the lower bound must keep a value.
+            let is_needed = has_bound && first_with_bound == Some(metric.name);
+            columns.push(if is_needed { column } else { column.optional() });
         }
     }
     if let Some(errors) = selection.errors {

@@ -57,8 +57,24 @@ pub fn results(report: &Report, is_verbose: bool, width: usize) -> Vec<Captioned
 /// important metrics. The footnotes of the last table apply to all tables.
 ///
 /// Tables that follow the curves (`follows_curves`) are matrices with the same axis as the curves, and
-/// so are the tables of a search for a capacity limit. Otherwise, the shorter layout is used.
+/// so are the tables of a search for a capacity limit. Without either, a sweep of designs gets one column per design, and
+/// any other sweep the shorter layout.
 pub fn for_page(report: &Report, follows_curves: bool) -> [Vec<Captioned>; 2] {
+    let keeps_columns = follows_curves || report.capacity.is_some();
+    match report.grid.pivot_to_designs() {
+        Some(grid) if !keeps_columns => lay_out_page(
+            &Report {
+                grid,
+                ..report.clone()
+            },
+            true,
+        ),
+        _ => lay_out_page(report, keeps_columns),
+    }
+}
+
+/// Builds the result of [`for_page`], which is a list only if that is shorter, and `keeps_columns` is false.
+fn lay_out_page(report: &Report, keeps_columns: bool) -> [Vec<Captioned>; 2] {
     let build_list = || vec![list::build(report, Medium::Page, usize::MAX)];
     let grid = &report.grid;
     let Some(axis) = grid.columns.as_ref().filter(|_| !grid.rows.is_empty()) else {
@@ -71,7 +87,7 @@ pub fn for_page(report: &Report, follows_curves: bool) -> [Vec<Captioned>; 2] {
     let mut main = matrix::build(report, axis, &detailed, Medium::Page, usize::MAX).tables;
     let minor = main.split_off(main_metrics.len().max(1));
 
-    if !follows_curves && report.capacity.is_none() && is_list_shorter(report, &main) {
+    if !keeps_columns && is_list_shorter(report, &main) {
         return [build_list(), Vec::new()];
     }
     [main, minor]

@@ -8,15 +8,15 @@ use super::label_columns::label_points;
 use super::legend::{INTERVAL_LEGEND, Legend, UNSETTLED_LEGEND};
 use crate::analysis::report::Report;
 use crate::analysis::versions::{MetricChange, PointChange, StatedValue};
-use crate::describe::Captioned;
+use crate::describe::{Captioned, Medium};
 use crate::format::metrics;
 use crate::format::number::EstimateParts;
 use crate::format::table::{Column, Table};
 use crate::styled::style;
-use crate::styled::text::text;
+use crate::styled::text::{Text, text};
 
-/// A longer value, such as a list of samples, is cut to this many characters.
-const MAX_VALUE_CHARS: usize = 32;
+/// If a value is longer than this many characters, as a formula can be, the values of a key stand below each other.
+const MAX_CHARS_IN_COLUMN: usize = 32;
 const SO_FAR_LEGEND: &str = "so far: the difference can change in a longer run";
 const UNKNOWN_LEGEND: &str =
     "unknown: a value is missing or a timeout, or the runs need the same `--duration`";
@@ -24,18 +24,33 @@ const UNKNOWN_LEGEND: &str =
 /// Builds the table of the keys that differ between the compared files. Returns `None` unless there are several files.
 pub fn differing_keys(report: &Report) -> Option<Captioned> {
     let keys = &report.versions.as_ref()?.keys;
-    let mut columns = vec![Column::text(
-        "DIFFERS",
-        keys.iter()
-            .map(|(key, _)| style::name(shorten(key, usize::MAX))),
-    )];
-    for (index, version) in report.inputs.versions.iter().enumerate() {
-        let values = keys.iter().map(|(_, values)| match &values[index] {
-            StatedValue::Set(value) => style::name(shorten(value, MAX_VALUE_CHARS)),
-            StatedValue::WithoutEffect => style::dim("no effect"),
-            StatedValue::Omitted => style::dim("not set"),
-        });
-        columns.push(Column::text(style::name(&version.label), values));
+    let labels = || {
+        report
+            .inputs
+            .versions
+            .iter()
+            .map(|it| style::name(&it.label))
+    };
+    let values = || keys.iter().flat_map(|(_, values)| values);
+    let is_long = |value: &StatedValue| matches!(value, StatedValue::Set(text) if text.chars().count() > MAX_CHARS_IN_COLUMN);
+
+    let mut columns = Vec::new();
+    if values().any(is_long) {
+        let mut names = Vec::new();
+        for (key, values) in keys {
+            names.push(format_on_one_line(key));
+            names.extend(values[1..].iter().map(|_| Text::default()));
+        }
+        columns.push(Column::text("DIFFERS", names));
+        columns.push(Column::text("FILE", keys.iter().flat_map(|_| labels())));
+        columns.push(Column::text("VALUE", values().map(format_stated)));
+    } else {
+        let names = keys.iter().map(|(key, _)| format_on_one_line(key));
+        columns.push(Column::text("DIFFERS", names));
+        for (index, label) in labels().enumerate() {
+            let cells = keys.iter().map(|(_, values)| format_stated(&values[index]));
+            columns.push(Column::text(label, cells));
+        }
     }
 
     let remark = if report.inputs.changes.iter().next().is_some() {
@@ -53,7 +68,7 @@ pub fn differing_keys(report: &Report) -> Option<Captioned> {
 
 /// Builds the table of the differences from the first file, whose legend fits into `width` characters. Returns `None`
 /// unless there are several files.
-pub fn paired_differences(report: &Report, width: usize) -> Option<Captioned> {
+pub fn paired_differences(report: &Report, medium: Medium, width: usize) -> Option<Captioned> {
     let comparison = report.versions.as_ref()?;
     let mut changes: Vec<&PointChange> = Vec::new();
     for point in report.grid.points() {
@@ -70,6 +85,15 @@ pub fn paired_differences(report: &Report, width: usize) -> Option<Captioned> {
         &points,
         false,
     );
+
+    let policy_of = |point: usize| &report.rows[point].policy;
+    if changes
+        .iter()
+        .any(|it| policy_of(it.point) != policy_of(it.baseline))
+    {
+        let baselines = changes.iter().map(|it| style::name(policy_of(it.baseline)));
+        columns.push(Column::text("COMPARED WITH", baselines));
+    }
 
     let mut legend = Legend::default();
     let queue_metric = find_queue_metric(&comparison.metrics);
@@ -88,7 +112,11 @@ pub fn paired_differences(report: &Report, width: usize) -> Option<Captioned> {
             }
             cells.push(cell);
         }
-        columns.push(Column::estimates(metrics::header(metric), cells));
+        let header = match medium {
+            Medium::Terminal => metrics::header(metric).into(),
+            Medium::Page => Text::from(metrics::label_with_unit(metric)),
+        };
+        columns.push(Column::estimates(header, cells));
     }
 
     let first = &report.inputs.versions[0].label;
@@ -136,9 +164,14 @@ fn format_change(metric: &Metric, change: MetricChange, legend: &mut Legend) -> 
     parts
 }
 
-/// Returns a text of the user on one line, with at most `max_chars` of its characters.
-fn shorten(text: &str, max_chars: usize) -> String {
-    let start: String = text.chars().take(max_chars).collect();
-    let ellipsis = if start.len() < text.len() { "..." } else { "" };
-    start.replace(char::is_control, " ") + ellipsis
+fn format_stated(value: &StatedValue) -> Text {
+    match value {
+        StatedValue::Set(value) => format_on_one_line(value),
+        StatedValue::WithoutEffect => style::dim("no effect"),
+        StatedValue::Omitted => style::dim("not set"),
+    }
+}
+
+fn format_on_one_line(text: &str) -> Text {
+    style::name(text.replace(char::is_control, " "))
 }

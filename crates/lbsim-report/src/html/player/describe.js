@@ -99,7 +99,7 @@ function describeMoment(animation, i) {
   if (isOutcome(animation, i)) return describeOutcome(animation);
 
   const time_s = (i + 1) * step_s;
-  const newest = events.findLast(event => event.from_s <= time_s);
+  const newest = findNewest(events, time_s);
   if (!newest) return `The first fault begins at ${+events[0].from_s.toFixed(1)} s.`;
 
   const event = withCurrentTargets(newest, sides[0], i);
@@ -150,16 +150,15 @@ function describeFailures(animation, event, i) {
 }
 
 /**
- * Says how many load balancers know of the crash that is in progress in frame `i`. It is empty if
+ * Says how many load balancers know of the crash that `describeMoment` names in frame `i`. It is empty if
  * there is none, if not all views are recorded, or if several sides would make it too long.
  */
 function describeConvergence(animation, i) {
   const [side, other] = animation.sides;
   const { nodes } = side.frames[i];
   const time_s = (i + 1) * animation.step_s;
-  const crash = animation.events.findLast(
-    event => event.kind === 'crash' && isActive(event, time_s),
-  );
+  const newest = findNewest(animation.events, time_s);
+  const crash = newest?.kind === 'crash' && isActive(newest, time_s) && newest;
   const isComplete = side.view_stride === 1 && side.nodes === nodes.length;
   if (!crash || other || !isComplete || side.nodes === 1 || isOutcome(animation, i)) return '';
 

@@ -49,6 +49,9 @@ const endOf = ({ kind, from_s, to_s }, limit_s) =>
 
 const isActive = (event, time_s) => event.from_s <= time_s && time_s < (event.to_s ?? Infinity);
 
+/** Returns the event that has begun last by `time_s`. */
+const findNewest = (events, time_s) => events.findLast(event => event.from_s <= time_s);
+
 /** Counts the servers of a frame, except those that have not been added yet or were removed. */
 const countPresent = ({ state }) => state.filter(value => value !== ABSENT).length;
 

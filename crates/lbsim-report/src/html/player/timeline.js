@@ -82,10 +82,25 @@ function drawTimeline(pen, animation, t, left, right, lanes) {
     animation.sides.forEach((_, index) => drawSeries(pen, animation, index, chart, t, x, y));
   }
 
+  drawWarmup(pen, x(0), x(animation.warmup_s), titleHeight, bottom);
+
   const stride = roundUpNice((rem * 3.2 * animation.duration_s) / (right - left));
   for (let second = 0; second <= animation.duration_s; second += stride)
     pen.write(`${second} s`, x(second), lanesTop - rem * 0.4, { align: 'center', size: 0.8 });
   pen.bar('ink', x(t) - 0.75, 0, 1.5, bottom);
+}
+
+/** Marks the warm-up, which the results leave out, between the coordinates `left` and `right`. */
+function drawWarmup(pen, left, right, top, bottom) {
+  const { rem } = pen.theme;
+  if (right === left) return;
+  for (let y = top; y < bottom; y += 6) pen.bar('soft', right - 0.5, y, 1, 3);
+
+  const isInside = right - left > 4 * rem;
+  const [text, x, align] = isInside
+    ? ['warm-up', right - 4, 'right']
+    : ['◂ warm-up', right + 3, 'left'];
+  pen.write(text, x, bottom - rem * 0.35, { align, size: 0.72 });
 }
 
 /** Draws the highest and the lowest mark of a scale, and those between them that fit. */

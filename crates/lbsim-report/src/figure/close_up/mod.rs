@@ -8,7 +8,7 @@ use sim_core::model::slo_limit::SloLimit;
 use sim_core::util::format::unique;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
 
-use super::bad_shares::{BadShare, coarsen, list_error_shares, list_slow_shares};
+use super::bad_shares::{BadShare, coarsen};
 use super::chart::{Chart, Figure};
 use super::lines::{Line, LineChart, LineKind, Sample, Span};
 use super::palette::Stroke;
@@ -32,6 +32,11 @@ const MAX_VALUES: f64 = 20.0;
 #[derive(Clone, Copy, PartialEq)]
 enum BadRequests {
     Failed,
+    /// The failed requests of the class with this index, of which the fraction `budget` may fail.
+    FailedInClass {
+        budget: f64,
+        class: usize,
+    },
     /// The requests that exceed the limit on the percentile which allows this fraction of slow requests. `class` is
     /// the index of their class, if the limit has one.
     Slow {
@@ -41,26 +46,36 @@ enum BadRequests {
 }
 
 impl BadRequests {
-    /// Returns the index and the latency of the strictest limit that makes such requests too slow in `series`.
-    fn find_latency_limit(self, series: Series<'_>) -> Option<(usize, Nanos)> {
+    /// Returns the requests that are bad for `limit`, or `None` if it cannot cause an outage.
+    fn of(limit: SloLimit) -> Option<Self> {
+        let budget = limit.budget()?;
+        Some(match limit {
+            SloLimit::Percentile { class, .. } => Self::Slow { budget, class },
+            SloLimit::Errors {
+                class: Some(class), ..
+            } => Self::FailedInClass { budget, class },
+            _ => Self::Failed,
+        })
+    }
+
+    /// Returns the index of the strictest limit for which such requests are bad in `series`, and its latency.
+    fn find_limit(self, series: Series<'_>) -> Option<(usize, Option<Nanos>)> {
         let mut limits = Vec::new();
-        for (index, limit) in series.median_run().limits.iter().enumerate() {
-            if let SloLimit::Percentile {
-                limit_ns, class, ..
-            } = *limit
-                && limit.budget().map(|budget| Self::Slow { budget, class }) == Some(self)
-            {
-                limits.push((index, limit_ns));
+        for (index, &limit) in series.median_run().limits.iter().enumerate() {
+            match limit {
+                _ if Self::of(limit) != Some(self) => {}
+                SloLimit::Percentile { limit_ns, .. } => limits.push((index, Some(limit_ns))),
+                _ => limits.push((index, None)),
             }
         }
         limits.into_iter().min_by_key(|(_, limit_ns)| *limit_ns)
     }
 
     fn list_shares(self, series: Series<'_>) -> Vec<BadShare> {
-        let (run, scenario) = (series.median_run(), &series.0.scenario);
-        match self.find_latency_limit(series) {
-            _ if self == Self::Failed => list_error_shares(run, scenario),
-            Some((limit, _)) => list_slow_shares(run, scenario, limit),
+        let drawn = series.select_median(&series.0.incidents);
+        match self.find_limit(series) {
+            _ if self == Self::Failed => drawn.list_error_shares(),
+            Some((limit, _)) => drawn.list_shares(limit),
             None => Vec::new(),
         }
     }
@@ -69,7 +84,7 @@ impl BadRequests {
     fn measure_downtime_ns(self, series: Series<'_>) -> Nanos {
         let limit_percent = match self {
             Self::Failed => series.downtime_limit(Quantity::ErrorPercent),
-            Self::Slow { budget, .. } => Some(100.0 * budget),
+            Self::Slow { budget, .. } | Self::FailedInClass { budget, .. } => Some(100.0 * budget),
         };
         let mut shares = coarsen(&self.list_shares(series), 0);
         shares.retain(|share| {
@@ -81,8 +96,10 @@ impl BadRequests {
     /// Returns whether a plot of such requests shows something about `series` that the plot of its errors does not. A
     /// request that never gets a response is both failed and slow.
     fn adds_to_errors(self, series: Series<'_>) -> bool {
+        let differs =
+            || differ_in_outages(&self.list_shares(series), &Self::Failed.list_shares(series));
         self.measure_downtime_ns(series) > 0
-            && differ_in_outages(&self.list_shares(series), &Self::Failed.list_shares(series))
+            && (matches!(self, Self::FailedInClass { .. }) || differs())
     }
 }
 
@@ -108,15 +125,7 @@ pub(super) fn chart_close_ups(timelines: &Timelines<'_>) -> Vec<Figure> {
         let run = series.median_run();
         outages_ns.extend(run.outages_ns.iter().filter(|it| !it.is_empty()).cloned());
         errors.extend(BadRequests::Failed.list_shares(series));
-        for limit in &run.limits {
-            if let SloLimit::Percentile { class, .. } = *limit {
-                kinds.extend(
-                    limit
-                        .budget()
-                        .map(|budget| BadRequests::Slow { budget, class }),
-                );
-            }
-        }
+        kinds.extend(run.limits.iter().copied().filter_map(BadRequests::of));
     }
     if outages_ns.is_empty() {
         outages_ns = list_failing_times_ns(&errors);
@@ -218,6 +227,9 @@ impl CloseUp<'_> {
 
         let (name, axis_title) = match kind {
             BadRequests::Failed => ("error rate", "error rate (%)"),
+            BadRequests::FailedInClass { .. } => {
+                ("error rate of a class", "error rate of the class (%)")
+            }
             BadRequests::Slow { .. } => ("slow requests", "slow requests (%)"),
         };
         let chart = LineChart {
@@ -267,7 +279,7 @@ impl CloseUp<'_> {
                 let quantity = Quantity::ErrorPercent;
                 self.timelines.limit_lines(points, quantity, ends_x)
             }
-            BadRequests::Slow { budget, .. } => {
+            BadRequests::Slow { budget, .. } | BadRequests::FailedInClass { budget, .. } => {
                 vec![Line::level("limit", Stroke::LIMIT, ends_x, 100.0 * budget)]
             }
         }
@@ -277,12 +289,16 @@ impl CloseUp<'_> {
         let all = || self.timelines.series();
         let mut notes = Vec::from_iter(self.timelines.describe_selection());
 
+        let name_class = |class| all().find_map(|series| series.0.scenario.kind_names().nth(class));
+        if let BadRequests::FailedInClass { class, .. } = kind {
+            notes.extend(name_class(class).map(|name| format!("The class is {name}.")));
+        }
         if let BadRequests::Slow { budget, class } = kind {
-            let limits = all().filter_map(|series| kind.find_latency_limit(series));
-            let limits = limits.map(|(_, ns)| number::millis(ns as f64 / MILLISECOND as f64));
+            let limits = all().filter_map(|series| kind.find_limit(series)?.1);
+            let limits = limits.map(|ns| number::millis(ns as f64 / MILLISECOND as f64));
             let value = common(limits).map_or_default(|limit| format!(", {limit}"));
             let percentile = number::exact(100.0 * (1.0 - budget));
-            let name = all().find_map(|series| series.0.scenario.kind_names().nth(class?));
+            let name = class.and_then(name_class);
             let of_class = name.map_or_default(|name| format!(" of the class {name}"));
             notes.push(format!(
                 "A request{of_class} is slow if it exceeds the limit on the p{percentile}{value}."
@@ -299,6 +315,10 @@ impl CloseUp<'_> {
             notes.push(note.to_owned());
         } else if all().any(|series| series.0.incidents.len() > 1) {
             notes.push("Each line is the run with the median downtime.".to_owned());
+        }
+        if all().any(|series| series.median_run().has_pooled_outages()) {
+            let note = "If only all runs together show an outage, the line adds up their requests.";
+            notes.push(note.to_owned());
         }
         notes
     }
@@ -319,8 +339,25 @@ fn crop_steps(samples: &[Sample], [from_s, to_s]: [f64; 2]) -> Vec<Sample> {
 }
 
 #[cfg(test)]
+mod generated_tests;
+
+#[cfg(test)]
 mod tests {
+    use sim_core::config::Scenario;
+    use sim_core::metrics::incident::IncidentResult;
+
     use super::*;
+    use crate::figure::bad_shares::DrawnRun;
+
+    fn list_error_shares(run: &IncidentResult, scenario: &Scenario) -> Vec<BadShare> {
+        let drawn = DrawnRun {
+            run,
+            all: &[],
+            scenario,
+            is_unrecovered: false,
+        };
+        drawn.list_error_shares()
+    }
 
     #[test]
     fn an_incident_below_a_fifth_of_the_axis_gets_a_close_up_with_margins() {
