@@ -45,7 +45,7 @@ const EXTERNAL: &[&str] = &[
     "app.jsonl",
     "cache.toml",
     "classes.toml",
-    "gate.toml",
+    "check.toml",
     "main.toml",
     "pr.toml",
     "mine.toml",

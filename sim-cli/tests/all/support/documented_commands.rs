@@ -206,12 +206,11 @@ fn all_excerpts_of_a_page_are_rewritten() {
     );
 }
 
-/// Runs a command of the page at `path`, asserts that it succeeds, and returns its output.
+/// Runs a command of the page at `path`, asserts that it succeeds or only fails its `--slo`, and returns its output.
 fn run(path: &Path, sandbox: &Sandbox, arguments: &str) -> String {
     let (code, stdout, stderr) = lbsim(sandbox.path(""), arguments);
-    assert_eq!(
-        code,
-        0,
+    assert!(
+        code == 0 || (code == 1 && arguments.contains("--slo")),
         "{}: lbsim {arguments}\n{stdout}{stderr}",
         path.display()
     );

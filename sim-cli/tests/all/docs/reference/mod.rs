@@ -22,5 +22,5 @@ macro_rules! pages {
     };
 }
 pages!(
-    cli, examples, faults, metrics, policies, registries, scenario, sweep
+    cli, examples, faults, metrics, notes, policies, registries, scenario, sweep
 );

@@ -2,6 +2,7 @@
 
 use lbsim_cli::list::terms::{TERMS, Term};
 use lbsim_cli::list::{self, Example, Key, Policy, PolicyKind};
+use lbsim_report::analysis::report::{LevelRule, NoteKind};
 use lbsim_runner::store::tables::cost::COST_KEYS;
 use lbsim_runner::store::tables::events::EVENT_KEYS;
 use lbsim_runner::store::tables::{SERVER_NAME_KEYS, SIZE_KEYS};
@@ -244,6 +245,23 @@ fn presets_and_sources(proxy: Option<&Policy>, presets: &[&Policy]) -> String {
         ["Preset", "Models", "Algorithm", "Note"],
         presets.iter().map(row),
     ) + &collapsed("Values and sources", &sources)
+}
+
+pub fn notes() -> String {
+    let row = |&(kind, meaning): &(NoteKind, &str)| {
+        let level = match kind.level_rule() {
+            LevelRule::Note => "note",
+            LevelRule::Next => "next",
+            LevelRule::Warning | LevelRule::Design | LevelRule::NoEffect => "warning",
+        };
+        let name = serde_json::json!(kind);
+        [
+            code(name.as_str().expect("a name")),
+            level.to_owned(),
+            meaning.to_owned(),
+        ]
+    };
+    table(["Kind", "Level", "Meaning"], NoteKind::ALL.iter().map(row))
 }
 
 pub fn registries() -> String {
