@@ -196,3 +196,19 @@ fn a_long_value_is_shown_whole_and_a_difference_names_its_baseline() {
         "{screen}"
     );
 }
+
+#[test]
+fn a_count_has_no_difference_between_runs_of_different_lengths() {
+    let sandbox = with_versions(&MAIN.replace("10s", "20s"));
+    sandbox.stdout("sweep main.toml pr.toml --out out");
+    let paired = &sandbox.table("out/paired.csv")[0];
+    assert_eq!(paired["arrived_diff"], "");
+    assert_eq!(number(paired, "rejected_diff"), 0.0);
+}
+
+#[test]
+fn a_comparison_of_files_keeps_its_subject_beside_designs() {
+    let sandbox = with_versions(&MAIN.replace("20ms", "30ms"));
+    sandbox.stdout("sweep main.toml pr.toml --design broadcast,gossip --balancers 2 --out out");
+    assert_contains(&sandbox.read("out/report.html"), &["What is the effect of"]);
+}

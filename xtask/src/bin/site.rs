@@ -34,7 +34,7 @@ const PAGE_DIRECTORIES: [&str; 10] = [
 /// The extensions of the files that become pages.
 const PAGE_EXTENSIONS: &[&str] = &["md", "ipynb"];
 const DOCS: &str = "docs";
-/// The table of contents, in mdBook's format. It becomes the sidebar of every page.
+/// The table of contents, in mdBook's format. It also becomes the sidebar of every page.
 const SUMMARY: &str = "docs/SUMMARY.md";
 /// The directory of the animation player.
 const PLAYER: &str = "crates/lbsim-report/src/html/player";
@@ -219,9 +219,7 @@ fn page_sources(root: &Path) -> Result<BTreeSet<PathBuf>> {
             directories.push(Path::new(DOCS).join(entry.file_name()));
         }
     }
-    let mut sources = files(root, &directories, PAGE_EXTENSIONS)?;
-    sources.remove(Path::new(SUMMARY));
-    Ok(sources)
+    files(root, &directories, PAGE_EXTENSIONS)
 }
 
 /// Converts Markdown files and notebooks to HTML pages, keeping their directory structure.

@@ -100,13 +100,10 @@ fn compare(pair: [(&Point, &Row); 2], metric: &Metric, selection: &Selection) ->
     };
 
     let is_censored = |cell: &Cell| cell.estimate.is_lower_bound || cell.is_upper_bound;
-    // Without an incident, a count grows with the length of a run.
-    let is_running_count =
-        |row: &Row| metric.is_count() && row.downtime.is_none() && row.mean(metric) > Some(0.0);
-    let needs_same_length =
-        cells.iter().all(is_censored) || is_running_count(row) || is_running_count(baseline_row);
     let has_same_length = point.scenario.duration_ns == baseline.scenario.duration_ns;
-    if cells.iter().any(|cell| cell.no_response.is_some()) || needs_same_length && !has_same_length
+    if cells.iter().any(|cell| cell.no_response.is_some())
+        || (cells.iter().all(is_censored) && !has_same_length)
+        || point.counts_unequal_times(baseline, metric)
     {
         return MetricChange::Unknown;
     }

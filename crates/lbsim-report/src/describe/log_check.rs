@@ -1,21 +1,17 @@
-//! The heading's row `Today`, which says whether a replay of the logged fleet reproduces its log.
+//! The row of the heading that says whether a replay of the logged fleet reproduces its log.
 
-use lbsim_runner::results::Point;
-use lbsim_runner::results::censor::Reading;
-use lbsim_runner::results::log_check::find_closest;
 use lbsim_trace::Summary;
 use sim_core::config::Scenario;
 use sim_core::util::format::unique;
 
 use super::count;
 use super::section::{Section, Topic};
+use crate::analysis::log_check::LogCheck;
 use crate::analysis::report::Report;
-use crate::format::number::{format_rounded_duration, millis, percentage};
+use crate::format::number::{format_rounded_duration, percentage};
+use crate::notes::log_check::{REMOVE_FREE_REQUESTS, format_latency};
 use crate::styled::style;
 use crate::styled::text::{Text, text};
-
-/// What to do about a replay that is slower than its log, if the servers and the policy are right.
-pub const REMOVE_FREE_REQUESTS: &str = "remove the lines of any slow requests that need no worker";
 
 /// Returns one line for each replayed log.
 pub(super) fn describe(report: &Report) -> Section {
@@ -25,20 +21,21 @@ pub(super) fn describe(report: &Report) -> Section {
         .filter_map(|row| row.study.trace_summary.as_deref());
     let logs = unique(summaries.filter(|log| log.is_log()));
     Section::new(
-        Topic::Today,
+        Topic::LogCheck,
         unique(logs.iter().map(|log| describe_log(report, log))),
     )
 }
 
 fn describe_log(report: &Report, log: &Summary) -> Text {
-    let Some((check, comparison)) = find_closest(&report.log_checks, log) else {
+    let mut checks = report.log_checks.iter();
+    let Some(check) = checks.find(|check| check.study.trace_summary.as_deref() == Some(log)) else {
         return "not compared with the log".into();
     };
 
     let mut line = text!(
         "logged p99 {logged}, replayed {replayed}, with {settings}",
-        logged = format_rounded_duration(comparison.logged.p99_ns as f64),
-        replayed = format_latency(comparison.p99_ms),
+        logged = format_rounded_duration(check.comparison.logged.p99_ns as f64),
+        replayed = format_latency(check.comparison.p99_ms),
         settings = describe_settings(report, check)
     );
     if log.fleet.free_share > 0.0 {
@@ -56,7 +53,7 @@ fn describe_log(report: &Report, log: &Summary) -> Text {
 
 /// Names the workers of `check`, and its policy unless that is the only one of `report`. Also names the settings of the command
 /// that they have replaced.
-fn describe_settings(report: &Report, check: &Point) -> Text {
+fn describe_settings(report: &Report, check: &LogCheck) -> Text {
     let [used, stated] = [&*check.scenario, check.study.first()]
         .map(|scenario| count(list_workers(scenario).into_iter(), "worker"));
     let mut replaced = Vec::from_iter((used != stated).then(|| Text::from(stated)));
@@ -88,14 +85,4 @@ fn list_workers(scenario: &Scenario) -> Vec<u32> {
         .iter()
         .map(|group| group.concurrency)
         .collect()
-}
-
-/// Formats the latency of a check.
-pub fn format_latency(latency_ms: Reading) -> String {
-    let bound = if latency_ms.is_censored() {
-        "over "
-    } else {
-        ""
-    };
-    format!("{bound}{}", millis(latency_ms.estimate.mean))
 }

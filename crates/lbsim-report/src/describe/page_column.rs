@@ -51,6 +51,7 @@ pub(super) fn with_bar(
             scale: metric.name,
             point: Some(point),
             value: cell.estimate.mean,
+            worst: None,
             is_censored: !cell.is_final(),
             limit,
         });

@@ -26,7 +26,7 @@ pub enum Topic {
     /// The servers and the latency in the replayed log.
     Log,
     /// The latency of a replay of the logged fleet, beside that of its log.
-    Today,
+    LogCheck,
     /// How the load balancers share state, and the intervals of the heartbeats and the gossip.
     Design,
     /// Whether a proxy that balances connections selects a server per request or per connection.
@@ -54,7 +54,7 @@ impl Topic {
             Self::Traffic => "Traffic",
             Self::Peak => "Peak",
             Self::Log => "Log",
-            Self::Today => "Today",
+            Self::LogCheck => "Today", // lint:allow
             Self::Design => "Design",
             Self::Selection => "Selection",
             Self::Fault => "Fault",

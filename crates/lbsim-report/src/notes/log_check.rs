@@ -1,5 +1,6 @@
 //! The notes about a replay that differs from its log, or that no run compares with its log.
 
+use lbsim_runner::results::censor::Reading;
 use lbsim_runner::results::log_check::{Comparison, find_closest};
 use lbsim_runner::results::{Point, Results};
 use lbsim_trace::Summary;
@@ -9,10 +10,12 @@ use sim_core::util::time::Nanos;
 use super::Notes;
 use super::logged_times::{SET_SERVER, SET_WORKERS};
 use crate::analysis::report::NoteKind;
-use crate::describe::log_check::{REMOVE_FREE_REQUESTS, format_latency};
-use crate::format::number::{format_rounded_duration, pluralize};
+use crate::format::number::{format_rounded_duration, millis, pluralize};
 use crate::styled::style;
 use crate::styled::text::{Text, text};
+
+/// What to do about a replay that is slower than its log, if the servers and the policy are right.
+pub const REMOVE_FREE_REQUESTS: &str = "remove the lines of any slow requests that need no worker";
 
 /// Names each log that has no check, or whose check was overloaded until it got other workers.
 pub(super) fn check_logs(notes: &mut Notes, results: &Results) {
@@ -90,6 +93,16 @@ pub(super) fn describe_difference(comparison: &Comparison, log: &Summary) -> Tex
         difference,
         remedy = suggest_remedy(comparison, log)
     )
+}
+
+/// Formats the latency of a check.
+pub fn format_latency(latency_ms: Reading) -> String {
+    let bound = if latency_ms.is_censored() {
+        "over "
+    } else {
+        ""
+    };
+    format!("{bound}{}", millis(latency_ms.estimate.mean))
 }
 
 /// Says what to change so that a check reproduces the log.

@@ -189,11 +189,12 @@ impl Grid {
     }
 
     /// Returns the grid whose columns are the designs, so that equal cases stand side by side. Returns `None` unless the
-    /// sweep varies the design and something else.
+    /// sweep varies the design and something else, and all designs get the same faults and the same load.
     pub fn pivot_to_designs(&self) -> Option<Self> {
         let mut rows: Vec<Dimension> = self.dimensions().cloned().collect();
         let designs = rows.remove(rows.iter().position(|it| it.key == DESIGN)?);
-        (!rows.is_empty()).then(|| Self {
+        let has_equal_cases = !designs.followers.iter().any(|it| is_fault_or_load(&it.key));
+        (has_equal_cases && !rows.is_empty()).then(|| Self {
             cells: arrange_cells(designs.positions.len(), &rows, Some(&designs)),
             compares_rows: self.compared().is_some_and(|it| it.key != DESIGN),
             rows,

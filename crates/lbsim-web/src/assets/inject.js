@@ -10,14 +10,11 @@ const tomlDuration = time_s => quote(`${time_s}s`);
 
 const hasPlaybackEnded = () => player.t > animation.duration_s - animation.step_s;
 
-/** Returns the earliest start of a fault that the results count. */
-const findMeasuredStart = () => (animation.is_warmup_stated ? animation.warmup_s : 0);
-
 /** Returns when a new fault starts: now, after the warm-up, or in the middle of the run if the playback has ended. */
 function findFaultStart() {
   const { warmup_s, duration_s } = animation;
   const now_s = hasPlaybackEnded() ? (warmup_s + duration_s) / 2 : player.t;
-  return Math.max(findMeasuredStart(), Number(now_s.toFixed(3)));
+  return Math.max(animation.earliest_fault_s, Number(now_s.toFixed(3)));
 }
 
 /**
@@ -119,7 +116,7 @@ function changeForMoreServers() {
 
 /** Requests the `change` of a new fault. If that fault does not start now, the playback resumes at it. */
 function injectFault(change) {
-  if (hasPlaybackEnded() || player.t < findMeasuredStart()) {
+  if (hasPlaybackEnded() || player.t < animation.earliest_fault_s) {
     player.seek(findFaultStart());
     player.play(player.allowsMotion);
   }
@@ -177,7 +174,7 @@ function showMoment(shown, i) {
   if (isStory() || !animation) return;
   const start_s = findFaultStart();
   $('#when').textContent =
-    `at ${start_s.toFixed(1)} s${player.t < findMeasuredStart() ? ', after the warm-up' : ''}`;
+    `at ${start_s.toFixed(1)} s${player.t < animation.earliest_fault_s ? ', after the warm-up' : ''}`;
 
   // The time matters only if a new fault can collide with another.
   const hasMoved = Math.abs(start_s - checkedTime_s) > (player.isPlaying ? CHECK_INTERVAL_S : 0);
@@ -252,9 +249,9 @@ function openFault({ stated, kind, factor }) {
   form.onsubmit = event => {
     event.preventDefault();
     const from_s = Number(form.elements.from.value);
-    if (from_s < findMeasuredStart() && stated.at_s >= findMeasuredStart()) {
+    if (from_s < animation.earliest_fault_s && stated.at_s >= animation.earliest_fault_s) {
       $('#fault-error').textContent =
-        `The results leave out the warm-up. Start at ${animation.warmup_s} s or later.`;
+        `The results leave out the warm-up. Start at ${animation.earliest_fault_s} s or later.`;
       return;
     }
     return submitFault({ edits: fields.flatMap(editField) });

@@ -120,7 +120,7 @@ fn open_fleet(page: &mut Browser, toml: &str) {
 }
 
 /// Returns what `lbsim run` prints for a scenario.
-fn run_scenario(toml: &str, options: &str) -> String {
+pub(super) fn run_scenario(toml: &str, options: &str) -> String {
     let sandbox = Sandbox::with_files(&[("twelve.toml", toml)]);
     let (_, stdout, _) = sandbox.lbsim(&format!("run twelve.toml {options}"));
     stdout

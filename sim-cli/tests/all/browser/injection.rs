@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::fleet::run_scenario;
 use super::{assert_text_contains, open_paused};
 use crate::support::chromium::Browser;
 
@@ -29,9 +30,12 @@ fn a_new_fault_is_measured_and_leaves_the_past_as_it_was() {
     page.run("$('#servers-faults button').click()");
     page.wait("animation.events.length && isSettled()");
     assert_eq!(
-        page.run("animation.events[0].from_s"),
-        page.run("animation.warmup_s")
+        page.run("animation.events[0].from_s > animation.warmup_s"),
+        true
     );
+    let toml = page.run("editorText()");
+    let screen = run_scenario(toml.as_str().expect("text"), "");
+    assert!(!screen.contains("Shorten `warmup`"), "{screen}");
 
     page.run(&format!("openFleet({})", json!({ "toml": AIMED })));
     page.wait("animation.sides[0].policy === 'prod' && isSettled()");

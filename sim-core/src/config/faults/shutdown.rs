@@ -107,7 +107,7 @@ impl ShutdownRule {
         let period_ns = match self.termination_grace_ns {
             Some(stated_ns) => stated_ns,
             None if wait_ns < DEFAULT_TERMINATION_GRACE_NS => DEFAULT_TERMINATION_GRACE_NS,
-            // Whoever configures such a sleep must have raised the period.
+            // Such a sleep is possible only with a longer period.
             None => wait_ns.saturating_add(DEFAULT_TERMINATION_GRACE_NS),
         };
         // The kubelet abandons a sleep that outlasts the period.

@@ -488,7 +488,12 @@ impl Counts<'_> {
         }
         let outages_ns = unite(outages_ns, window_ns.end);
 
-        result.during_latency = (&self.counts.during).into();
+        // If all clients of a closed loop are waiting, no request arrives, and only those in flight show the fault.
+        result.during_latency = if self.counts.during.count() > 0 {
+            (&self.counts.during).into()
+        } else {
+            (&self.latencies(during_ns)).into()
+        };
         result.afterward_latency = (&self.latencies(&afterward_ns)).into();
         for (class, kind) in result.kinds.iter_mut().enumerate() {
             let counts = self.select(Some(class));

@@ -275,7 +275,7 @@ impl IncidentResult {
         limit: usize,
     ) -> Option<Vec<StepRequests>> {
         let counts = &self.steps;
-        counts.own_outages_ns.as_ref()?;
+        let own_outages_ns = counts.own_outages_ns.as_ref()?;
         let empty_steps = list_empty_steps(scenario);
         if counts.requests.len() != empty_steps.len() || limit >= counts.bad.len() {
             return None;
@@ -298,7 +298,8 @@ impl IncidentResult {
         let mut listed: Vec<StepRequests> = Vec::new();
         for step in steps {
             // An outage of several runs starts at the end of the step with its first bad requests.
-            let starts_outage = self.outages_ns.iter().any(|it| it.start == step.start_ns);
+            let starts_outage = self.outages_ns.iter().any(|it| it.start == step.start_ns)
+                && !own_outages_ns.iter().any(|it| it.start == step.start_ns);
             match listed.last_mut() {
                 Some(last) if starts_outage && last.bad > 0 => {
                     last.time_ns.end = step.end_ns;

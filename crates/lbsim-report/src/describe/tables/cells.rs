@@ -214,6 +214,11 @@ impl<'a> CellFormatter<'a> {
         // A cell that stands for several points must not show what holds only for the first.
         let mut estimate = with_bar(point, metric, row.cell(metric), limit);
         if let Some(bar) = &mut estimate.bar
+            && metric.id == MetricId::DowntimeS
+        {
+            bar.worst = row.find_deciding_downtime_s();
+        }
+        if let Some(bar) = &mut estimate.bar
             && style.merged.iter().any(|dimension| dimension.is_policy())
         {
             bar.point = None;

@@ -61,7 +61,7 @@ pub fn results(report: &Report, is_verbose: bool, width: usize) -> Vec<Captioned
 /// any other sweep the shorter layout.
 pub fn for_page(report: &Report, follows_curves: bool) -> [Vec<Captioned>; 2] {
     let keeps_columns = follows_curves || report.capacity.is_some();
-    match report.grid.pivot_to_designs() {
+    match report.pivot_to_designs() {
         Some(grid) if !keeps_columns => lay_out_page(
             &Report {
                 grid,

@@ -225,17 +225,18 @@ impl CloseUp<'_> {
             (lines, spans)
         });
 
-        let (name, axis_title) = match kind {
-            BadRequests::Failed => ("error rate", "error rate (%)"),
-            BadRequests::FailedInClass { .. } => {
-                ("error rate of a class", "error rate of the class (%)")
-            }
-            BadRequests::Slow { .. } => ("slow requests", "slow requests (%)"),
+        let (name, class) = match kind {
+            BadRequests::Failed => ("error rate", None),
+            BadRequests::FailedInClass { class, .. } => ("error rate", Some(class)),
+            BadRequests::Slow { class, .. } => ("slow requests", class),
         };
+        let mut all = self.timelines.series();
+        let class = all.find_map(|series| series.0.scenario.kind_names().nth(class?));
+        let of_class = class.map_or_default(|class| format!(" of {class}"));
         let chart = LineChart {
-            title: format!("close-up: {name} by time of arrival"),
+            title: format!("close-up: {name}{of_class} by time of arrival"),
             x: Scale::between(TIME_AXIS, from_s, to_s),
-            y: Scale::linear(axis_title, 0.0, extent(&facets)[1]),
+            y: Scale::linear(&format!("{name} (%)"), 0.0, extent(&facets)[1]),
             facets,
         };
         Some(Figure {
@@ -258,6 +259,11 @@ impl CloseUp<'_> {
             row.missed_downtime_limit_s(),
         );
 
+        let worst = row.find_deciding_downtime_s().map_or_default(|worst_s| {
+            let worst = metrics::format_downtime(worst_s, false, row.missed_downtime_limit_s());
+            format!(", but {worst} s in the worst run")
+        });
+
         let mut ranges = Vec::new();
         for outage in run.outages_ns.iter().filter(|outage| !outage.is_empty()) {
             ranges.push([outage.start, outage.end].map(seconds));
@@ -266,7 +272,7 @@ impl CloseUp<'_> {
             ranges.push([seconds(run.start_ns); 2]);
         }
         Some(Span {
-            label: format!("downtime {downtime} s"),
+            label: format!("downtime {downtime} s{worst}"),
             ranges,
             color: Some(self.timelines.overlay.stroke(point).color),
         })
@@ -289,19 +295,13 @@ impl CloseUp<'_> {
         let all = || self.timelines.series();
         let mut notes = Vec::from_iter(self.timelines.describe_selection());
 
-        let name_class = |class| all().find_map(|series| series.0.scenario.kind_names().nth(class));
-        if let BadRequests::FailedInClass { class, .. } = kind {
-            notes.extend(name_class(class).map(|name| format!("The class is {name}.")));
-        }
-        if let BadRequests::Slow { budget, class } = kind {
+        if let BadRequests::Slow { budget, .. } = kind {
             let limits = all().filter_map(|series| kind.find_limit(series)?.1);
             let limits = limits.map(|ns| number::millis(ns as f64 / MILLISECOND as f64));
             let value = common(limits).map_or_default(|limit| format!(", {limit}"));
             let percentile = number::exact(100.0 * (1.0 - budget));
-            let name = class.and_then(name_class);
-            let of_class = name.map_or_default(|name| format!(" of the class {name}"));
             notes.push(format!(
-                "A request{of_class} is slow if it exceeds the limit on the p{percentile}{value}."
+                "A request is slow if it exceeds the limit on the p{percentile}{value}."
             ));
         }
 
@@ -316,10 +316,7 @@ impl CloseUp<'_> {
         } else if all().any(|series| series.0.incidents.len() > 1) {
             notes.push("Each line is the run with the median downtime.".to_owned());
         }
-        if all().any(|series| series.median_run().has_pooled_outages()) {
-            let note = "If only all runs together show an outage, the line adds up their requests.";
-            notes.push(note.to_owned());
-        }
+        notes.extend(self.timelines.describe_pooling());
         notes
     }
 }

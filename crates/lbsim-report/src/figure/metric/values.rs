@@ -22,7 +22,7 @@ pub(super) struct MetricValues<'a> {
     /// The title of the metric's axis, such as `p99 latency in ms`.
     pub axis_title: String,
     /// The SLO limit that the user set and that applies to the metric, in the unit of the axis.
-    /// `None` unless all points that have a limit have the same.
+    /// `None` unless all points with a value have the same limit.
     pub limit: Option<f64>,
     /// The dimensions whose lines or bars would be copies of each other.
     pub dropped: DroppedDimensions<'a>,
@@ -49,7 +49,8 @@ impl<'a> MetricValues<'a> {
                 .states_limit(limit)
                 .then_some(factor * limit.value()?)
         };
-        let limit = common(report.rows.iter().filter_map(limit_of));
+        let drawn = report.rows.iter().filter(|row| row.cell(metric).is_some());
+        let limit = common(drawn.map(limit_of)).flatten();
         let charted = report.metrics.charted();
         let is_marked_in_tables = charted[find_queue_metric(&charted)].name == metric.name;
         Self {

@@ -281,7 +281,7 @@ function drawFaultLabels(pen, { events }, side, i, t, { pitch, baseline }) {
   let previousEnd = 0;
   for (const { middle, text, color } of labels.sort((a, b) => a.middle - b.middle)) {
     // An estimate of the width is enough to keep the labels apart.
-    const halfWidth = text.length * rem * 0.24;
+    const halfWidth = text.length * rem * 0.27;
     if (previousEnd && middle - halfWidth < previousEnd) continue;
 
     const style = { align: 'center', color, size: 0.8, weight: 650 };

@@ -100,7 +100,7 @@ function drawWarmup(pen, left, right, top, bottom) {
   const [text, x, align] = isInside
     ? ['warm-up', right - 4, 'right']
     : ['◂ warm-up', right + 3, 'left'];
-  pen.write(text, x, bottom - rem * 0.35, { align, size: 0.72 });
+  pen.write(text, x, top + rem * 0.8, { align, size: 0.72 });
 }
 
 /** Draws the highest and the lowest mark of a scale, and those between them that fit. */

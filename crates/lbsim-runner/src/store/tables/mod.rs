@@ -422,7 +422,9 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                     .read(metric)
                     .is_some_and(|reading| reading.is_censored())
             });
-            let difference = point.difference(baseline, metric);
+            let difference = point
+                .difference(baseline, metric)
+                .filter(|_| !point.counts_unequal_times(baseline, metric));
             let interval = difference.map(|difference| Interval {
                 is_lower_bound: is_censored,
                 ..difference.interval
