@@ -200,9 +200,8 @@ impl<'a> CellFormatter<'a> {
         let report = self.report;
         let row = &report.rows[point];
         let metric = style.metric;
-        let limit = row
-            .slo
-            .find_check_of(metric)
+        let limit = report
+            .find_shown_check(row, metric)
             .and_then(|check| check.limit.value());
 
         let mut text = self.cell(point, style);

@@ -44,7 +44,7 @@ impl<'a> MetricValues<'a> {
             (1.0, metrics::label_with_unit(metric))
         };
         let limit_of = |row: &Row| {
-            let limit = &row.slo.find_check_of(metric)?.limit;
+            let limit = &report.find_shown_check(row, metric)?.limit;
             row.study
                 .states_limit(limit)
                 .then_some(factor * limit.value()?)
