@@ -199,11 +199,20 @@ fn a_long_value_is_shown_whole_and_a_difference_names_its_baseline() {
 
 #[test]
 fn a_count_has_no_difference_between_runs_of_different_lengths() {
-    let sandbox = with_versions(&MAIN.replace("10s", "20s"));
-    sandbox.stdout("sweep main.toml pr.toml --out out");
-    let paired = &sandbox.table("out/paired.csv")[0];
-    assert_eq!(paired["arrived_diff"], "");
-    assert_eq!(number(paired, "rejected_diff"), 0.0);
+    let crash = "--fault 'crash(at=5s,for=1s,servers=0..1)'";
+    for (pr, options, arrived) in [
+        (MAIN.replace("10s", "20s"), "", ""),
+        (MAIN.replace("10s", "20s"), crash, ""),
+        (format!("warmup = '4s'\n{MAIN}"), "", ""),
+        (MAIN.replace("count = 4", "count = 5"), "", "0.0"),
+    ] {
+        let sandbox = with_versions(&pr);
+        sandbox.stdout(&format!("sweep main.toml pr.toml --out out {options}"));
+        let paired = &sandbox.table("out/paired.csv")[0];
+        assert_eq!(paired["arrived_diff"], arrived, "{options} {pr}");
+        assert_eq!(number(paired, "rejected_diff"), 0.0);
+        assert_eq!(number(paired, "errors_diff"), 0.0);
+    }
 }
 
 #[test]
