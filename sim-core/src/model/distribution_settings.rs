@@ -163,7 +163,7 @@ impl Percentiles {
             .collect()
     }
 
-    /// Returns whether so many percentiles are given that one log-normal distribution cannot have them all.
+    /// Returns whether more percentiles are given than one log-normal distribution can match.
     #[doc(hidden)]
     pub fn is_piecewise(&self) -> bool {
         self.points().len() > 2

@@ -27,8 +27,7 @@ pub(super) fn describe(report: &Report) -> Section {
 }
 
 fn describe_log(report: &Report, log: &Summary) -> Text {
-    let mut checks = report.log_checks.iter();
-    let Some(check) = checks.find(|check| check.study.trace_summary.as_deref() == Some(log)) else {
+    let Some(check) = report.find_log_check(log) else {
         return "not compared with the log".into();
     };
 

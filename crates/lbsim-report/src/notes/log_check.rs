@@ -1,7 +1,7 @@
 //! The notes about a replay that differs from its log, or that no run compares with its log.
 
 use lbsim_runner::results::censor::Reading;
-use lbsim_runner::results::log_check::{Comparison, find_closest};
+use lbsim_runner::results::log_check::Comparison;
 use lbsim_runner::results::{Point, Results};
 use lbsim_trace::Summary;
 use sim_core::util::format::unique;
@@ -9,7 +9,7 @@ use sim_core::util::time::Nanos;
 
 use super::Notes;
 use super::logged_times::{SET_SERVER, SET_WORKERS};
-use crate::analysis::report::NoteKind;
+use crate::analysis::report::{NoteKind, Report};
 use crate::format::number::{format_rounded_duration, millis, pluralize};
 use crate::styled::style;
 use crate::styled::text::{Text, text};
@@ -18,7 +18,7 @@ use crate::styled::text::{Text, text};
 pub const REMOVE_FREE_REQUESTS: &str = "remove the lines of any slow requests that need no worker";
 
 /// Names each log that has no check, or whose check was overloaded until it got other workers.
-pub(super) fn check_logs(notes: &mut Notes, results: &Results) {
+pub(super) fn check_logs(notes: &mut Notes, results: &Results, report: &Report) {
     let points = &results.points;
     let logs = points
         .iter()
@@ -32,7 +32,7 @@ pub(super) fn check_logs(notes: &mut Notes, results: &Results) {
 
         if !results.log_checks.iter().any(replays_log) && log.is_log() {
             explain_missing_check(notes, log);
-        } else if let Some((check, _)) = find_closest(&results.log_checks, log)
+        } else if let Some(check) = report.find_log_check(log)
             && check.study.first().is_at_capacity()
             && !check.scenario.is_at_capacity()
         {
@@ -161,7 +161,7 @@ mod tests {
 
         let mut notes = Notes::default();
         distrust::warn(&mut notes, &results.points[0], &results.inputs);
-        check_logs(&mut notes, &results);
+        check_logs(&mut notes, &results, &Report::new(&results));
         notes
             .found
             .into_iter()

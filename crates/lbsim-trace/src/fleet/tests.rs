@@ -309,7 +309,7 @@ fn simulate_shared_pool(count: usize, first: usize) -> Vec<Line> {
     let mut lines = simulate(count, AMPLE, |_, _| {});
     let mut free_at = [0; 8];
     for line in &mut lines[first..] {
-        let slot = free_at.iter_mut().min().expect("a slot");
+        let slot = free_at.iter_mut().min().expect("a worker");
         *slot = line.at.max(*slot) + line.service;
         line.took = *slot - line.at;
     }

@@ -18,7 +18,7 @@ use super::records::Place;
 /// The rarer kinds are replayed as requests if they have at most this share of the lines, and of their total duration.
 const MAX_RARE_SHARE: f64 = 0.01;
 
-/// Further kinds are not counted, which bounds the memory. Only a message that quotes the request can give so many.
+/// Further kinds are not counted, which bounds the memory. Only a message that quotes the request can reach this limit.
 const MAX_KINDS: usize = 2_000;
 
 /// A field `kind` is the kind of a span only if the name of some field contains one of these words.

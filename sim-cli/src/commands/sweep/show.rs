@@ -83,17 +83,16 @@ pub fn show(args: &SharedArgs, custom: &[CustomPolicy]) -> Result<Outcome, CliEr
             return Ok(Vec::new());
         }
 
-        // The rules of this build can give another verdict than the report of an earlier one.
         let mut descriptions = vec![command.describe_files(directory)];
-        if !is_changed && !build.is_current() {
-            descriptions[0] += " (as they were simulated)";
-        }
         if is_changed {
             let original = directory.join(originals::name_original(REPORT_FILE));
             descriptions.push(format!(
                 "{} (the report as it was simulated)",
                 original.display()
             ));
+        } else if !build.is_current() {
+            // The rules of this build can give another verdict than the report of an earlier build.
+            descriptions[0] += " (as they were simulated)";
         }
         Ok(descriptions)
     })?;

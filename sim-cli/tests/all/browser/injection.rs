@@ -35,6 +35,7 @@ fn a_new_fault_is_measured_and_leaves_the_past_as_it_was() {
     );
     let toml = page.run("editorText()");
     let screen = run_scenario(toml.as_str().expect("text"), "");
+    assert!(screen.contains("DOWNTIME"), "{screen}");
     assert!(!screen.contains("Shorten `warmup`"), "{screen}");
 
     page.run(&format!("openFleet({})", json!({ "toml": AIMED })));

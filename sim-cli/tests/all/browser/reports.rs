@@ -306,18 +306,15 @@ fn designs_stand_side_by_side_and_the_row_names_stay_in_view() {
         "sweep --design broadcast,gossip,subsets,polling --balancers 2,8 --servers 8 --fault none,crash \
          --policy random,adaptive --duration 8s --replications 2",
     );
-    let header =
-        page.run("textsOf('.answer table:has(caption) thead tr:last-child .number').slice(0, 4)");
+    let header = page.run("textsOf('table:has(caption) thead tr:last-child .number').slice(0, 4)");
     assert_eq!(header, json!(["broadcast", "gossip", "subsets", "polling"]));
 
     page.resize(PHONE);
-    page.run("findOne('.answer .scroll').scrollLeft = 1000");
-    page.wait("findOne('.answer .scroll').scrollLeft > 0");
+    page.run("findOne('.scroll').scrollLeft = 1000");
+    page.wait("findOne('.scroll').scrollLeft > 0");
     for part in ["caption", "tbody th:last-of-type"] {
         assert_eq!(
-            page.run(&format!(
-                "boxOf(findOne('.answer .scroll {part}')).left >= 0"
-            )),
+            page.run(&format!("boxOf(findOne('.scroll {part}')).left >= 0")),
             true,
             "{part}"
         );

@@ -210,17 +210,17 @@ impl<'a> CellFormatter<'a> {
                 .remark
                 .get_or_insert_with(|| NOT_RECOVERED.to_owned());
         }
-        // A cell that stands for several points must not show what holds only for the first.
         let mut estimate = with_bar(point, metric, row.cell(metric), limit);
-        if let Some(bar) = &mut estimate.bar
-            && metric.id == MetricId::DowntimeS
-        {
-            bar.worst = row.find_deciding_downtime_s();
-        }
-        if let Some(bar) = &mut estimate.bar
-            && style.merged.iter().any(|dimension| dimension.is_policy())
-        {
-            bar.point = None;
+        if let Some(bar) = &mut estimate.bar {
+            if metric.id == MetricId::DowntimeS {
+                bar.worst = row
+                    .find_deciding_downtime()
+                    .map(|worst| worst.estimate.mean);
+            }
+            // A cell that stands for several points must not show what holds only for the first.
+            if style.merged.iter().any(|dimension| dimension.is_policy()) {
+                bar.point = None;
+            }
         }
         let capacity = report.capacity.as_ref().filter(|_| style.merged.is_empty());
         let is_capacity_limit = capacity.is_some_and(|capacity| capacity.is_limit(point));

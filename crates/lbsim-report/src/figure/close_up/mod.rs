@@ -14,6 +14,7 @@ use super::lines::{Line, LineChart, LineKind, Sample, Span};
 use super::palette::Stroke;
 use super::scale::Scale;
 use super::timeline::{Quantity, Series, TIME_AXIS, Timelines, extent, list_faults};
+use crate::analysis::report::Cell;
 use crate::describe::common;
 use crate::format::{metrics, number};
 
@@ -259,10 +260,16 @@ impl CloseUp<'_> {
             row.missed_downtime_limit_s(),
         );
 
-        let worst = row.find_deciding_downtime_s().map_or_default(|worst_s| {
-            let worst = metrics::format_downtime(worst_s, false, row.missed_downtime_limit_s());
-            format!(", but {worst} s in the worst run")
-        });
+        let worst = row
+            .find_deciding_downtime()
+            .map_or_default(|Cell { estimate, .. }| {
+                let worst = metrics::format_downtime(
+                    estimate.mean,
+                    estimate.is_lower_bound,
+                    row.missed_downtime_limit_s(),
+                );
+                format!(", but {worst} s in the worst run")
+            });
 
         let mut ranges = Vec::new();
         for outage in run.outages_ns.iter().filter(|outage| !outage.is_empty()) {
