@@ -379,4 +379,24 @@ mod tests {
             assert_eq!(counts.has_pooled_outage(), !expected_s.is_empty());
         }
     }
+
+    #[test]
+    fn only_an_outage_of_several_runs_is_merged_with_the_bad_step_before_it() {
+        let scenario = crate::tests::base_scenario_with("faults = [{ at = '1s', crash = {} }]");
+        let mut steps = list_empty_steps(&scenario);
+        for step in &mut steps[..2] {
+            (step.requests, step.bad.count) = (100, 50);
+        }
+        let outages_ns = Vec::from_iter(Some(steps[1].start_ns..steps[1].end_ns));
+
+        for (own_ns, first_bad) in [(&outages_ns[..], 50), (&[], 100)] {
+            let run = IncidentResult {
+                steps: StepCounts::new(&[steps.clone()], own_ns),
+                outages_ns: outages_ns.clone(),
+                ..IncidentResult::default()
+            };
+            let listed = run.list_steps(&scenario, &[&run], 0).expect("all steps");
+            assert_eq!(listed[0].bad, first_bad, "{own_ns:?}");
+        }
+    }
 }
