@@ -10,7 +10,7 @@ use crate::results::Point;
 use crate::results::slo::SloVerdict;
 
 impl<E> Stages<'_, E> {
-    /// Tries a `slow` fault on the smallest server too, unless the user has chosen its target.
+    /// Tries a slowdown, such as a `slow` fault or a `pause`, on the smallest server too, unless the user has chosen its target.
     pub(super) fn try_smallest_servers(&mut self) -> Result<(), E> {
         let mut wanted = Vec::new();
         for (index, planned) in self.plan.shown_points().iter().enumerate() {
@@ -80,9 +80,10 @@ fn measure_impact(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
 pub(super) fn find_movable_slowdown(point: &PlannedPoint) -> Option<usize> {
     let scenario = point.scenario();
     (0..scenario.faults.len()).find(|&index| {
+        let kind = scenario.faults[index].kind.name();
         point.study.has_slo()
             && scenario.can_slow_smaller_server(index)
-            && !point.states(&format!("faults.{index}.slow.servers"))
+            && !point.states(&format!("faults.{index}.{kind}.servers"))
     })
 }
 

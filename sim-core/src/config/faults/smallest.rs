@@ -1,12 +1,22 @@
 //! Finds the target of a fault that hits [the smallest](Targets::Smallest) server.
 //!
-//! A count selects the largest server, whose loss costs the most capacity. A slowdown can be worse on a small server, which
-//! is often much busier, because many policies give all servers the same traffic.
+//! A count selects the largest server, whose loss costs the most capacity. A *slowdown* leaves its server running,
+//! but lets a queue build up. That can be worse on a small server, which is often much busier, because many policies give all
+//! servers the same traffic.
 
 use std::cmp::Reverse;
 
-use super::{FaultKind, Targets};
+use super::effect::Aspect;
+use super::{FaultKind, PauseTargets, Targets};
 use crate::config::{Scenario, ServerGroup};
+
+impl FaultKind {
+    /// Returns the targets of a slowdown, or `None` for any other fault.
+    fn slowed_servers(&self) -> Option<&Targets> {
+        let (aspect, servers) = self.changes()?;
+        matches!(aspect, Aspect::Speed | Aspect::Pause | Aspect::Cache).then_some(servers)
+    }
+}
 
 impl Scenario {
     /// Returns the ID of the smallest server for the fault at `index`. Servers that get no requests come last, and so do
@@ -50,13 +60,7 @@ impl Scenario {
     /// Returns whether the fault at `index` slows down one server, and the smallest server has less capacity than that.
     pub fn can_slow_smaller_server(&self, index: usize) -> bool {
         let fault = &self.faults[index];
-        if !matches!(
-            fault.kind,
-            FaultKind::Slow {
-                servers: Targets::Count(1),
-                ..
-            }
-        ) {
+        if fault.kind.slowed_servers() != Some(&Targets::Count(1)) {
             return false;
         }
 
@@ -68,23 +72,20 @@ impl Scenario {
         self.find_smallest(index).and_then(capacity_of) < target.and_then(capacity_of)
     }
 
-    /// Returns the index of the first `slow` fault that hits the smallest server.
+    /// Returns the index of the first slowdown that hits the smallest server.
     pub fn find_slowdown_of_smallest(&self) -> Option<usize> {
         let mut faults = self.faults.iter();
-        faults.position(|fault| {
-            matches!(
-                fault.kind,
-                FaultKind::Slow {
-                    servers: Targets::Smallest,
-                    ..
-                }
-            )
-        })
+        faults.position(|fault| fault.kind.slowed_servers() == Some(&Targets::Smallest))
     }
 
-    /// Makes the fault at `index` hit the smallest server, if it is a `slow` fault.
+    /// Makes the fault at `index` hit the smallest server, if it is a slowdown.
     pub fn slow_down_smallest(&mut self, index: usize) {
-        if let FaultKind::Slow { servers, .. } = &mut self.faults[index].kind {
+        if let FaultKind::Slow { servers, .. }
+        | FaultKind::FlushCache { servers }
+        | FaultKind::Pause {
+            targets: PauseTargets::Servers(servers),
+        } = &mut self.faults[index].kind
+        {
             *servers = Targets::Smallest;
         }
     }
@@ -126,11 +127,17 @@ mod tests {
         for (servers, fault, expected) in [
             (SERVERS, "slow = {}", true),
             (SERVERS, "slow.servers = 2", false),
+            (SERVERS, "for = '1s', pause = {}", true),
+            (SERVERS, "for = '1s', pause.balancers = 1", false),
             (SERVERS, "crash = {}", false),
             (equal, "slow = {}", false),
         ] {
-            let scenario = base_scenario_with(&format!("{servers}\nfaults = [{{ {fault} }}]"));
+            let mut scenario = base_scenario_with(&format!("{servers}\nfaults = [{{ {fault} }}]"));
             assert_eq!(scenario.can_slow_smaller_server(0), expected, "{fault}");
+            if expected {
+                scenario.slow_down_smallest(0);
+                assert_eq!(scenario.find_slowdown_of_smallest(), Some(0), "{fault}");
+            }
         }
     }
 }
