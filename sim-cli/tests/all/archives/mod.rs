@@ -353,7 +353,8 @@ fn a_report_and_a_refusal_name_the_build() {
     let build = "lbsim 0.1.0 b6412a718e3a78f0 (commit edbda7801)";
     assert_eq!(sandbox.stdout("--version"), format!("lbsim {ENGINE}\n"));
     for (options, is_original) in [("", true), ("--metric p95", false)] {
-        let (_, stdout, stderr) = sandbox.lbsim(&format!("sweep details {options}"));
+        let (code, stdout, stderr) = sandbox.lbsim(&format!("sweep details {options}"));
+        assert_eq!(code, 0, "{options}: {stderr}");
         let screen = collapse_whitespace(&(stdout + &stderr));
         assert_eq!(screen.contains("(as they were simulated)"), is_original);
     }
