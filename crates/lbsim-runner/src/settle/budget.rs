@@ -8,7 +8,7 @@ use sim_core::util::time::{MICROSECOND, SECOND};
 use super::Stages;
 use super::backlog::can_be_repeated;
 use super::logs::MAX_STAGES;
-use super::worst_case::find_movable_slowdown;
+use super::worst_case::list_movable_slowdowns;
 use crate::plan::{Job, Plan, PlannedPoint, StageSettings};
 use crate::results::Point;
 
@@ -40,7 +40,7 @@ impl CpuEstimate {
             let totals_ns = points.map(|point| {
                 let repetitions = [
                     can_be_repeated(plan, point),
-                    find_movable_slowdown(point).is_some(),
+                    !list_movable_slowdowns(point).is_empty(),
                 ];
                 let times = 1 + repetitions
                     .map(|it| u64::from(it && plan.needs.settles))

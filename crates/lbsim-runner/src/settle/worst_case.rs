@@ -10,19 +10,24 @@ use crate::results::Point;
 use crate::results::slo::SloVerdict;
 
 impl<E> Stages<'_, E> {
-    /// Tries a slowdown, such as a `slow` fault or a `pause`, on the smallest server too, unless the user has chosen its target.
+    /// Tries each slowdown, such as a `slow` fault or a `pause`, on the smallest server too, unless the user has chosen its target.
     pub(super) fn try_smallest_servers(&mut self) -> Result<(), E> {
-        let mut wanted = Vec::new();
-        for (index, planned) in self.plan.shown_points().iter().enumerate() {
-            if let Some(fault) = find_movable_slowdown(planned)
-                && let Some(point) = self.collect(index)
-            {
-                let mut settings = point.stage_settings();
-                settings.slowdown_of_smallest = Some(fault);
-                wanted.push((index, settings));
+        let points = self.plan.shown_points().iter();
+        let faults_by_point: Vec<_> = points.map(list_movable_slowdowns).collect();
+        for turn in 0..faults_by_point.iter().map(Vec::len).max().unwrap_or(0) {
+            let mut wanted = Vec::new();
+            for (index, faults) in faults_by_point.iter().enumerate() {
+                if let Some(&fault) = faults.get(turn)
+                    && let Some(point) = self.collect(index)
+                {
+                    let mut settings = point.stage_settings();
+                    settings.slowdown_of_smallest = Some(fault);
+                    wanted.push((index, settings));
+                }
             }
+            self.keep_highest(wanted, measure_impact)?;
         }
-        self.keep_highest(wanted, measure_impact)
+        Ok(())
     }
 
     /// Settles and confirms the target that [`Self::try_smallest_servers`] has not kept, for those of these points that may
@@ -30,7 +35,7 @@ impl<E> Stages<'_, E> {
     pub(super) fn repeat_on_other_target(&mut self, indices: &[usize]) -> Result<(), E> {
         let mut wanted = Vec::new();
         for &index in indices {
-            if let Some(fault) = find_movable_slowdown(&self.plan.points[index])
+            if let Some(&fault) = list_movable_slowdowns(&self.plan.points[index]).first()
                 && let Some(point) = self.collect(index)
                 && point.judge().may_be_met()
             {
@@ -76,15 +81,16 @@ fn measure_impact(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
     (point.judge().verdict(), [downtime_s, errors, p99_ms])
 }
 
-/// Returns the index of the first fault of `point` that is also tried on the smallest server.
-pub(super) fn find_movable_slowdown(point: &PlannedPoint) -> Option<usize> {
+/// Lists the indices of the faults of `point` that are also tried on the smallest server.
+pub(super) fn list_movable_slowdowns(point: &PlannedPoint) -> Vec<usize> {
     let scenario = point.scenario();
-    (0..scenario.faults.len()).find(|&index| {
+    let is_movable = |&index: &usize| {
         let kind = scenario.faults[index].kind.name();
         point.study.has_slo()
             && scenario.can_slow_smaller_server(index)
             && !point.states(&format!("faults.{index}.{kind}.servers"))
-    })
+    };
+    (0..scenario.faults.len()).filter(is_movable).collect()
 }
 
 /// Returns two starts for the faults of `point`: the highest rate of its log, which makes their onset worst, and the
