@@ -38,14 +38,9 @@ impl CpuEstimate {
             let first_ns = spec.job.cost_ns.saturating_mul(plan.replications.into());
             let points = spec.points.iter().map(|index| &plan.points[*index]);
             let totals_ns = points.map(|point| {
-                let repetitions = [
-                    can_be_repeated(plan, point),
-                    !list_movable_slowdowns(point).is_empty(),
-                ];
-                let times = 1 + repetitions
-                    .map(|it| u64::from(it && plan.needs.settles))
-                    .iter()
-                    .sum::<u64>();
+                let repetitions =
+                    usize::from(can_be_repeated(plan, point)) + list_movable_slowdowns(point).len();
+                let times = 1 + u64::from(plan.needs.settles) * repetitions as u64;
                 estimate_max_ns(plan, point, first_ns).saturating_mul(times)
             });
             first_stage_ns = first_stage_ns.saturating_add(first_ns);

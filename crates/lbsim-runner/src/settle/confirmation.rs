@@ -49,7 +49,7 @@ impl<E> Stages<'_, E> {
         self.excuse_usual_bursts(&indices)?;
         let Some(search) = self.find_search() else {
             self.confirm(indices.clone())?;
-            return self.repeat_on_other_target(&indices);
+            return self.repeat_on_other_targets(&indices);
         };
 
         let mut tried = BTreeSet::new();
@@ -62,7 +62,7 @@ impl<E> Stages<'_, E> {
             }
             tried.extend(&next);
             self.confirm(next.clone())?;
-            self.repeat_on_other_target(&next)?;
+            self.repeat_on_other_targets(&next)?;
             self.repeat_without_backlog(&next)?;
         }
         Ok(())

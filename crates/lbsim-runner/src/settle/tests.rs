@@ -343,6 +343,41 @@ fn a_search_confirms_its_sizes_from_the_smallest_until_one_passes() {
     }
 }
 
+/// One target looks worst in the first stage, and one exceeds the limit in later runs.
+#[test]
+fn each_target_of_several_slowdowns_is_confirmed() {
+    let targets = [None, Some(0), Some(1)];
+    for (worst_at_first, missing) in targets
+        .into_iter()
+        .flat_map(|it| targets.map(|other| (it, other)))
+    {
+        let inputs = Inputs {
+            scenario: "policy = 'round_robin'\nworkload.arrivals.poisson.rate = '20%'\nslo.p99 = '<= 2ms'\n\
+                faults = [{ for = '1s', pause = {} }, { for = '1s', slow = {} }]\n\
+                servers = [{ count = 3, concurrency = 8, service_time = '100ms' }, \
+                { count = 1, concurrency = 4, service_time = '100ms' }]"
+                .to_owned(),
+            ..Inputs::default()
+        };
+        let mut plan = Sweep::new(inputs, Loader::default()).expect("valid").plan;
+        let first_ns = plan.points[0].scenario().duration_ns;
+        let runs = invent_values(&mut plan, Shard::ALL, |scenario, _, replication| {
+            let target = scenario.find_slowdown_of_smallest();
+            let is_later = scenario.duration_ns > first_ns || replication >= 5;
+            match (is_later && target == missing, target == worst_at_first) {
+                (true, _) => 300.0,
+                (false, true) => 1.5,
+                (false, false) => 1.0,
+            }
+        });
+
+        let point = Point::collect(&plan, &runs).remove(0);
+        let target = point.scenario.find_slowdown_of_smallest();
+        assert_eq!(target, missing, "{worst_at_first:?}");
+        assert_eq!(point.judge().verdict(), Some(SloVerdict::Missed));
+    }
+}
+
 /// The errors equal the seconds of a run.
 #[test]
 fn a_count_is_judged_over_the_first_stage() {

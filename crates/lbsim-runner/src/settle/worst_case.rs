@@ -1,5 +1,7 @@
 //! Tries the faults of a point with an SLO where they may be worse than by default, and keeps the worst stage.
 
+use std::iter;
+
 use sim_core::config::Arrivals;
 use sim_core::metrics::MetricId;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
@@ -30,24 +32,42 @@ impl<E> Stages<'_, E> {
         Ok(())
     }
 
-    /// Settles and confirms the target that [`Self::try_smallest_servers`] has not kept, for those of these points that may
+    /// Settles and confirms each target that [`Self::try_smallest_servers`] has not kept, for those of these points that may
     /// still pass. Its rare outages may be the worse ones.
-    pub(super) fn repeat_on_other_target(&mut self, indices: &[usize]) -> Result<(), E> {
-        let mut wanted = Vec::new();
+    pub(super) fn repeat_on_other_targets(&mut self, indices: &[usize]) -> Result<(), E> {
+        let mut others_by_point = Vec::new();
         for &index in indices {
-            if let Some(&fault) = list_movable_slowdowns(&self.plan.points[index]).first()
+            let faults = list_movable_slowdowns(&self.plan.points[index]);
+            if !faults.is_empty()
                 && let Some(point) = self.collect(index)
-                && point.judge().may_be_met()
             {
-                let mut settings =
-                    StageSettings::new(&point.first_scenario, self.plan.replications);
-                settings.slowdown_of_smallest = settings.slowdown_of_smallest.xor(Some(fault));
-                wanted.push((index, settings));
+                let kept = point.scenario.find_slowdown_of_smallest();
+                let targets = iter::once(None).chain(faults.into_iter().map(Some));
+                let others: Vec<_> = targets.filter(|target| *target != kept).collect();
+                others_by_point.push((index, others));
             }
         }
-        self.repeat(wanted, |before, after| {
-            after.judge().verdict() > before.judge().verdict()
-        })
+
+        let turns = others_by_point.iter().map(|(_, others)| others.len()).max();
+        for turn in 0..turns.unwrap_or(0) {
+            let mut wanted = Vec::new();
+            for (index, others) in &others_by_point {
+                if let Some(&slowdown_of_smallest) = others.get(turn)
+                    && let Some(point) = self.collect(*index)
+                    && point.judge().may_be_met()
+                {
+                    let settings = StageSettings {
+                        slowdown_of_smallest,
+                        ..StageSettings::new(&point.first_scenario, self.plan.replications)
+                    };
+                    wanted.push((*index, settings));
+                }
+            }
+            self.repeat(wanted, |before, after| {
+                after.judge().verdict() > before.judge().verdict()
+            })?;
+        }
+        Ok(())
     }
 
     /// Starts the temporary faults of each point with an SLO at the peak of its log too, and keeps the worst stage. The peak
@@ -81,13 +101,17 @@ fn measure_impact(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
     (point.judge().verdict(), [downtime_s, errors, p99_ms])
 }
 
-/// Lists the indices of the faults of `point` that are also tried on the smallest server.
+/// Lists the indices of the faults of `point` that are also tried on the smallest server. That server takes one slowdown
+/// at a time, so there are none if the user has aimed a slowdown at it.
 pub(super) fn list_movable_slowdowns(point: &PlannedPoint) -> Vec<usize> {
     let scenario = point.scenario();
+    if !point.study.has_slo() || scenario.find_slowdown_of_smallest().is_some() {
+        return Vec::new();
+    }
+
     let is_movable = |&index: &usize| {
         let kind = scenario.faults[index].kind.name();
-        point.study.has_slo()
-            && scenario.can_slow_smaller_server(index)
+        scenario.can_slow_smaller_server(index)
             && !point.states(&format!("faults.{index}.{kind}.servers"))
     };
     (0..scenario.faults.len()).filter(is_movable).collect()
