@@ -110,7 +110,7 @@ impl Plan {
         &mut self,
         point: usize,
         first: Stage,
-        settings: StageSettings,
+        settings: &StageSettings,
     ) -> Option<Stage> {
         let replications = settings.size.replications;
         let spec = self.plan_spec(point, first, settings, 0..replications)?;
@@ -124,7 +124,7 @@ impl Plan {
         &mut self,
         point: usize,
         first: Stage,
-        settings: StageSettings,
+        settings: &StageSettings,
         p99_limit_ns: Nanos,
         sharing: ReplicationSet,
     ) -> Option<Stage> {
@@ -133,9 +133,9 @@ impl Plan {
         let own_spec = self.plan_spec(point, first, settings, others)?;
         let with_limit = StageSettings {
             p99_limit_ns: Some(p99_limit_ns),
-            ..settings
+            ..settings.clone()
         };
-        let sharing_spec = self.plan_spec(point, first, with_limit, sharing.iter())?;
+        let sharing_spec = self.plan_spec(point, first, &with_limit, sharing.iter())?;
 
         let mut stage = Stage::new(self.number_spec(point, own_spec), replications);
         stage.sharing = Some(SharingRuns {
@@ -152,12 +152,12 @@ impl Plan {
         &self,
         point: usize,
         first: Stage,
-        settings: StageSettings,
+        settings: &StageSettings,
         mut needed: impl Iterator<Item = u32>,
     ) -> Option<RunSpec> {
         let foreign_runs = self.later.foreign_runs.as_ref();
         let mut spec = self.numbered_spec(first.spec).clone();
-        if StageSettings::new(&spec.scenario, settings.size.replications) != settings {
+        if StageSettings::new(&spec.scenario, settings.size.replications) != *settings {
             let scenario = Arc::new(self.points[point].vary(settings)?);
             // The ID of the first stage covers the content of a log.
             let is_log = matches!(scenario.workload.arrivals, Arrivals::Trace(_));

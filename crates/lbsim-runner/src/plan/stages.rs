@@ -125,14 +125,14 @@ impl CommonPolicy {
 }
 
 /// Everything in which the stages of a point can differ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StageSettings {
     /// The times and the number of the runs.
     pub size: StageSize,
     /// See [`Scenario::first_fault_ns`].
     pub first_fault_ns: Nanos,
-    /// See [`Scenario::find_slowdown_of_smallest`].
-    pub slowdown_of_smallest: Option<usize>,
+    /// See [`Scenario::list_slowdowns_of_smallest`].
+    pub slowdowns_of_smallest: Vec<usize>,
     /// The policy, if it is a common one. `None` keeps the policy of the first stage.
     pub policy: Option<CommonPolicy>,
     /// The workers of every server, if all have the same. `None` keeps those of the first stage.
@@ -153,7 +153,7 @@ impl StageSettings {
         Self {
             size: StageSize::new(scenario, replications),
             first_fault_ns: scenario.first_fault_ns(),
-            slowdown_of_smallest: scenario.find_slowdown_of_smallest(),
+            slowdowns_of_smallest: scenario.list_slowdowns_of_smallest(),
             policy: policies.find(|policy| policy.config() == scenario.policy),
             workers: (workers.len() == 1).then(|| workers[0]),
             has_default_backlog: scenario.has_default_backlog(),
@@ -196,7 +196,7 @@ impl PlannedPoint {
 
     /// Returns the scenario of this point with other `settings`, or `None` if it is invalid, as a run that is too long
     /// for the engine is.
-    pub(crate) fn vary(&self, settings: StageSettings) -> Option<Scenario> {
+    pub(crate) fn vary(&self, settings: &StageSettings) -> Option<Scenario> {
         let mut scenario = Scenario::clone(self.scenario());
         scenario.always_has_baseline = settings.always_has_baseline;
         if scenario.has_default_p99_limit
@@ -207,7 +207,7 @@ impl PlannedPoint {
             scenario.measured_limits.push(limit);
         }
         scenario.move_faults_to(settings.first_fault_ns);
-        if let Some(fault) = settings.slowdown_of_smallest {
+        for &fault in &settings.slowdowns_of_smallest {
             scenario.slow_down_smallest(fault);
         }
         if !settings.has_default_backlog {
@@ -300,7 +300,7 @@ impl Plan {
     /// and so lead to its results, and the others.
     pub(crate) fn split_by_backlog(&self, stages: &[Stage]) -> (Vec<Stage>, Vec<Stage>) {
         let scenario = |stage: &Stage| &self.numbered_spec(stage.spec).scenario;
-        let target = |stage: &Stage| scenario(stage).find_slowdown_of_smallest();
+        let target = |stage: &Stage| scenario(stage).list_slowdowns_of_smallest();
         let has_default = |stage: &Stage| scenario(stage).has_default_backlog();
         let last = &stages[stages.len() - 1];
         let with_target = stages.iter().filter(|stage| target(stage) == target(last));

@@ -29,7 +29,7 @@ impl<E> Stages<'_, E> {
 
         let planned = &self.plan.points[index];
         if !planned.states("duration")
-            && let Some(scenario) = planned.vary(settings)
+            && let Some(scenario) = planned.vary(&settings)
         {
             settings.size.duration_ns = settings
                 .size

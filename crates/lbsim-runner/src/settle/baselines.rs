@@ -38,7 +38,7 @@ impl<E> Stages<'_, E> {
     pub(super) fn add_stage_with_few_baselines(
         &mut self,
         index: usize,
-        settings: StageSettings,
+        settings: &StageSettings,
     ) -> bool {
         let first = self.first[index];
         self.add_stage_without_baselines(index, settings).is_some()
@@ -49,7 +49,7 @@ impl<E> Stages<'_, E> {
     fn add_stage_without_baselines(
         &mut self,
         index: usize,
-        settings: StageSettings,
+        settings: &StageSettings,
     ) -> Option<Stage> {
         let (first, last) = (self.first[index], self.find_last(index));
         let scenario = &self.plan.numbered_spec(last.spec).scenario;
@@ -65,16 +65,16 @@ impl<E> Stages<'_, E> {
         if point.lacks_baseline() {
             let without = StageSettings {
                 always_has_baseline: false,
-                ..settings
+                ..settings.clone()
             };
             let can_omit =
-                without != settings && !(has_same_length && point.has_excusable_outage());
-            return can_omit.then(|| self.plan.add_stage(index, first, without))?;
+                without != *settings && !(has_same_length && point.has_excusable_outage());
+            return can_omit.then(|| self.plan.add_stage(index, first, &without))?;
         }
 
         let replications = settings.size.replications;
         let only_adds_runs = replications > last.replications
-            && settings == StageSettings::new(scenario, replications);
+            && *settings == StageSettings::new(scenario, replications);
         if !only_adds_runs || point.has_slight_default_outage() {
             return None;
         }
@@ -90,7 +90,7 @@ impl<E> Stages<'_, E> {
     pub(super) fn add_needed_baselines(
         &mut self,
         index: usize,
-        settings: StageSettings,
+        settings: &StageSettings,
     ) -> Option<Stage> {
         let (first, last) = (self.first[index], self.find_last(index));
         if last.sharing.is_none() && !settings.always_has_baseline {
@@ -117,7 +117,7 @@ impl<E> Stages<'_, E> {
     fn add_baselines_of_late_outages(
         &mut self,
         index: usize,
-        settings: StageSettings,
+        settings: &StageSettings,
         sharing: SharingRuns,
     ) -> Option<Stage> {
         let reference = self.find_reference(self.find_last(index))?;
@@ -155,7 +155,7 @@ impl<E> Stages<'_, E> {
             if let Some(point) = self.collect(index).filter(may_miss_by_usual_bursts) {
                 let mut settings = point.stage_settings();
                 settings.always_has_baseline = true;
-                let added = self.plan.add_stage(index, self.first[index], settings);
+                let added = self.plan.add_stage(index, self.first[index], &settings);
                 repeated.extend(added.map(|_| index));
             }
         }

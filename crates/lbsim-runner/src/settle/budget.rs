@@ -8,7 +8,7 @@ use sim_core::util::time::{MICROSECOND, SECOND};
 use super::Stages;
 use super::backlog::can_be_repeated;
 use super::logs::MAX_STAGES;
-use super::worst_case::list_movable_slowdowns;
+use super::worst_case::list_other_targets;
 use crate::plan::{Job, Plan, PlannedPoint, StageSettings};
 use crate::results::Point;
 
@@ -39,7 +39,7 @@ impl CpuEstimate {
             let points = spec.points.iter().map(|index| &plan.points[*index]);
             let totals_ns = points.map(|point| {
                 let repetitions =
-                    usize::from(can_be_repeated(plan, point)) + list_movable_slowdowns(point).len();
+                    usize::from(can_be_repeated(plan, point)) + list_other_targets(point).len();
                 let times = 1 + u64::from(plan.needs.settles) * repetitions as u64;
                 estimate_max_ns(plan, point, first_ns).saturating_mul(times)
             });
@@ -108,7 +108,7 @@ impl<E> Stages<'_, E> {
     }
 
     /// Returns whether all runs of a stage of a point with these `settings` take at most `budget_ns`.
-    pub(super) fn fits(&self, index: usize, settings: StageSettings, budget_ns: u64) -> bool {
+    pub(super) fn fits(&self, index: usize, settings: &StageSettings, budget_ns: u64) -> bool {
         let scenario = self.plan.points[index].vary(settings);
         let runs = settings.size.replications;
         scenario.is_some_and(|scenario| {
@@ -127,7 +127,7 @@ impl<E> Stages<'_, E> {
     ) -> Option<StageSettings> {
         let current = point.stage_settings();
         let mut runs =
-            budget_ns / estimate_cost_ns(&self.plan.points[index].vary(settings)?, 1).max(1);
+            budget_ns / estimate_cost_ns(&self.plan.points[index].vary(&settings)?, 1).max(1);
         if settings == current {
             runs += u64::from(current.size.replications);
         }

@@ -101,8 +101,8 @@ impl<E> Stages<'_, E> {
         let mut earlier_by_point = BTreeMap::new();
         for index in indices {
             if let Some(settings) = self.find_confirmation(index) {
-                wanted.push((index, settings));
                 earlier_by_point.insert(index, (self.list(index), settings.size));
+                wanted.push((index, settings));
             }
         }
 
@@ -155,7 +155,7 @@ impl<E> Stages<'_, E> {
             }
 
             let duration_ns = start_ns + length_ns;
-            let mut settings = previous;
+            let mut settings = previous.clone();
             let size = &mut settings.size;
             if scenario.incident().is_none() && !planned.states("warmup") {
                 let longer_ns = size.duration_ns.min(duration_ns / WARMUP_PARTS);
@@ -163,7 +163,7 @@ impl<E> Stages<'_, E> {
             }
             size.duration_ns = duration_ns;
             size.replications = self.plan.replications;
-            if self.fits(index, settings, budget_ns) {
+            if self.fits(index, &settings, budget_ns) {
                 return Some(settings);
             }
         }

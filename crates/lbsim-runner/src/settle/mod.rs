@@ -115,11 +115,11 @@ impl<E> Stages<'_, E> {
     /// Adds a stage to each point of `wanted`, and executes the runs that no other point has had. Returns the points that
     /// have got their stage.
     fn run(&mut self, mut wanted: Vec<(usize, StageSettings)>) -> Result<Vec<usize>, E> {
-        wanted.retain(|&(index, settings)| self.add_stage_with_few_baselines(index, settings));
+        wanted.retain(|(index, settings)| self.add_stage_with_few_baselines(*index, settings));
         let indices: Vec<usize> = wanted.iter().map(|(index, _)| *index).collect();
         self.execute_last_stages(&indices)?;
 
-        wanted.retain(|&(index, settings)| self.add_needed_baselines(index, settings).is_some());
+        wanted.retain(|(index, settings)| self.add_needed_baselines(*index, settings).is_some());
         let repeated: Vec<usize> = wanted.iter().map(|(index, _)| *index).collect();
         self.execute_last_stages(&repeated)?;
         Ok(indices)

@@ -84,12 +84,12 @@ impl<E> Stages<'_, E> {
             ..point.stage_settings()
         };
         let can_try = point.scenario.incident().is_none() && !planned.states("replications");
-        if can_try && !self.fits(index, settings, BUDGET_NS) {
+        if can_try && !self.fits(index, &settings, BUDGET_NS) {
             settings.size.replications = TRIAL_RUNS;
         }
 
         let budget_ns = self.find_remaining_budget_ns(index).min(max_ns);
-        (self.plan.can_lengthen(planned) && self.fits(index, settings, budget_ns))
+        (self.plan.can_lengthen(planned) && self.fits(index, &settings, budget_ns))
             .then_some(settings)
     }
 
@@ -117,7 +117,7 @@ impl<E> Stages<'_, E> {
         for (index, mut settings, since_ns) in growing {
             let missing_ns = longest_ns.unwrap_or(0) - since_ns;
             settings.size.duration_ns += missing_ns;
-            if missing_ns > 0 && self.fits(index, settings, self.find_remaining_budget_ns(index)) {
+            if missing_ns > 0 && self.fits(index, &settings, self.find_remaining_budget_ns(index)) {
                 wanted.push((index, settings));
             }
         }

@@ -343,38 +343,66 @@ fn a_search_confirms_its_sizes_from_the_smallest_until_one_passes() {
     }
 }
 
-/// One target looks worst in the first stage, and one exceeds the limit in later runs.
+/// Returns the plan of a fleet with one small server, an SLO and these `faults`.
+fn plan_slowdowns(faults: &str) -> Plan {
+    let inputs = Inputs {
+        scenario: format!(
+            "policy = 'round_robin'\nworkload.arrivals.poisson.rate = '20%'\nslo.p99 = '<= 2ms'\n\
+            servers = [{{ count = 3, concurrency = 8, service_time = '100ms' }}, \
+            {{ count = 1, concurrency = 4, service_time = '100ms' }}]\nfaults = [{faults}]"
+        ),
+        ..Inputs::default()
+    };
+    Sweep::new(inputs, Loader::default()).expect("valid").plan
+}
+
+/// One target looks worst in the first stage, and at most one exceeds the limit in later runs.
 #[test]
 fn each_target_of_several_slowdowns_is_confirmed() {
-    let targets = [None, Some(0), Some(1)];
-    for (worst_at_first, missing) in targets
-        .into_iter()
-        .flat_map(|it| targets.map(|other| (it, other)))
-    {
-        let inputs = Inputs {
-            scenario: "policy = 'round_robin'\nworkload.arrivals.poisson.rate = '20%'\nslo.p99 = '<= 2ms'\n\
-                faults = [{ for = '1s', pause = {} }, { for = '1s', slow = {} }]\n\
-                servers = [{ count = 3, concurrency = 8, service_time = '100ms' }, \
-                { count = 1, concurrency = 4, service_time = '100ms' }]"
-                .to_owned(),
-            ..Inputs::default()
-        };
-        let mut plan = Sweep::new(inputs, Loader::default()).expect("valid").plan;
-        let first_ns = plan.points[0].scenario().duration_ns;
-        let runs = invent_values(&mut plan, Shard::ALL, |scenario, _, replication| {
-            let target = scenario.find_slowdown_of_smallest();
-            let is_later = scenario.duration_ns > first_ns || replication >= 5;
-            match (is_later && target == missing, target == worst_at_first) {
-                (true, _) => 300.0,
-                (false, true) => 1.5,
-                (false, false) => 1.0,
-            }
-        });
+    let targets: [&[usize]; 4] = [&[], &[0], &[1], &[0, 1]];
+    for worst_at_first in targets {
+        for missing in targets.map(Some).into_iter().chain([None]) {
+            let mut plan = plan_slowdowns("{ for = '1s', pause = {} }, { for = '1s', slow = {} }");
+            let first_ns = plan.points[0].scenario().duration_ns;
+            let runs = invent_values(&mut plan, Shard::ALL, |scenario, _, replication| {
+                let target = &scenario.list_slowdowns_of_smallest()[..];
+                let is_later = scenario.duration_ns > first_ns || replication >= 5;
+                match (
+                    is_later && Some(target) == missing,
+                    target == worst_at_first,
+                ) {
+                    (true, _) => 300.0,
+                    (false, true) => 1.5,
+                    (false, false) => 1.0,
+                }
+            });
 
-        let point = Point::collect(&plan, &runs).remove(0);
-        let target = point.scenario.find_slowdown_of_smallest();
-        assert_eq!(target, missing, "{worst_at_first:?}");
-        assert_eq!(point.judge().verdict(), Some(SloVerdict::Missed));
+            let point = Point::collect(&plan, &runs).remove(0);
+            let target = point.scenario.list_slowdowns_of_smallest();
+            assert_eq!(target, missing.unwrap_or(worst_at_first));
+            let verdict = missing.map_or(SloVerdict::Met, |_| SloVerdict::Missed);
+            assert_eq!(point.judge().verdict(), Some(verdict), "{worst_at_first:?}");
+        }
+    }
+}
+
+#[test]
+fn default_slowdowns_move_wherever_they_can_and_the_estimate_counts_each_move() {
+    let [pause, slow] = ["pause", "slow"].map(|kind| format!("{{ for = '1s', {kind} = {{}} }}"));
+    let stated = "{ for = '1s', slow.servers = 'the smallest' }";
+    for (faults, expected) in [
+        (format!("{pause}, {stated}"), vec![vec![0, 1]]),
+        (format!("{stated}, {pause}"), vec![vec![0, 1]]),
+        (format!("{stated}, {slow}"), vec![]),
+        (format!("{slow}, {slow}"), vec![vec![0], vec![1]]),
+    ] {
+        let plan = plan_slowdowns(&faults);
+        let targets = worst_case::list_other_targets(&plan.points[0]);
+        assert_eq!(targets, expected, "{faults}");
+
+        let unmoved = plan_slowdowns(&faults.replace(" = {}", ".servers = 1"));
+        let [max_ns, unmoved_ns] = [&plan, &unmoved].map(|it| CpuEstimate::new(it).max_ns);
+        assert_eq!(max_ns > unmoved_ns, !expected.is_empty(), "{faults}");
     }
 }
 

@@ -12,18 +12,34 @@ use crate::results::Point;
 use crate::results::slo::SloVerdict;
 
 impl<E> Stages<'_, E> {
-    /// Tries each slowdown, such as a `slow` fault or a `pause`, on the smallest server too, unless the user has chosen its target.
+    /// Tries the slowdowns, such as a `slow` fault or a `pause`, on the smallest servers too, unless the user has chosen their targets.
     pub(super) fn try_smallest_servers(&mut self) -> Result<(), E> {
-        let points = self.plan.shown_points().iter();
-        let faults_by_point: Vec<_> = points.map(list_movable_slowdowns).collect();
-        for turn in 0..faults_by_point.iter().map(Vec::len).max().unwrap_or(0) {
+        self.try_variants(list_other_targets, |settings, slowdowns| {
+            settings.slowdowns_of_smallest = slowdowns;
+        })
+    }
+
+    /// Starts the temporary faults of each point with an SLO at the peak of its log too. The peak alone is not enough,
+    /// because a quieter time can be worse, as with passive health checks, which need requests.
+    pub(super) fn try_peaks(&mut self) -> Result<(), E> {
+        self.try_variants(
+            |point| find_starts_at_peak_ns(point).unwrap_or_default(),
+            |settings, start_ns| settings.first_fault_ns = start_ns,
+        )
+    }
+
+    /// Gives each point a stage for each of the variants that `list` returns, and keeps the worst.
+    fn try_variants<T>(
+        &mut self,
+        list: impl Fn(&PlannedPoint) -> Vec<T>,
+        apply: impl Fn(&mut StageSettings, T),
+    ) -> Result<(), E> {
+        for turn in split_into_turns(self.plan.shown_points().iter().map(list).enumerate()) {
             let mut wanted = Vec::new();
-            for (index, faults) in faults_by_point.iter().enumerate() {
-                if let Some(&fault) = faults.get(turn)
-                    && let Some(point) = self.collect(index)
-                {
+            for (index, variant) in turn {
+                if let Some(point) = self.collect(index) {
                     let mut settings = point.stage_settings();
-                    settings.slowdown_of_smallest = Some(fault);
+                    apply(&mut settings, variant);
                     wanted.push((index, settings));
                 }
             }
@@ -32,35 +48,30 @@ impl<E> Stages<'_, E> {
         Ok(())
     }
 
-    /// Settles and confirms each target that [`Self::try_smallest_servers`] has not kept, for those of these points that may
-    /// still pass. Its rare outages may be the worse ones.
+    /// Settles and confirms the targets that [`Self::try_smallest_servers`] has not kept, for those of these points that may
+    /// still pass. Their rare outages may be the worse ones.
     pub(super) fn repeat_on_other_targets(&mut self, indices: &[usize]) -> Result<(), E> {
-        let mut others_by_point = Vec::new();
-        for &index in indices {
-            let faults = list_movable_slowdowns(&self.plan.points[index]);
-            if !faults.is_empty()
-                && let Some(point) = self.collect(index)
-            {
-                let kept = point.scenario.find_slowdown_of_smallest();
-                let targets = iter::once(None).chain(faults.into_iter().map(Some));
-                let others: Vec<_> = targets.filter(|target| *target != kept).collect();
-                others_by_point.push((index, others));
-            }
-        }
+        let targets_by_point = indices.iter().map(|&index| {
+            let planned = &self.plan.points[index];
+            let mut targets = vec![planned.scenario().list_slowdowns_of_smallest()];
+            targets.extend(list_other_targets(planned));
 
-        let turns = others_by_point.iter().map(|(_, others)| others.len()).max();
-        for turn in 0..turns.unwrap_or(0) {
+            let kept = &self.plan.numbered_spec(self.find_last(index).spec).scenario;
+            targets.retain(|slowdowns| *slowdowns != kept.list_slowdowns_of_smallest());
+            (index, targets)
+        });
+
+        for turn in split_into_turns(targets_by_point) {
             let mut wanted = Vec::new();
-            for (index, others) in &others_by_point {
-                if let Some(&slowdown_of_smallest) = others.get(turn)
-                    && let Some(point) = self.collect(*index)
+            for (index, slowdowns_of_smallest) in turn {
+                if let Some(point) = self.collect(index)
                     && point.judge().may_be_met()
                 {
                     let settings = StageSettings {
-                        slowdown_of_smallest,
+                        slowdowns_of_smallest,
                         ..StageSettings::new(&point.first_scenario, self.plan.replications)
                     };
-                    wanted.push((*index, settings));
+                    wanted.push((index, settings));
                 }
             }
             self.repeat(wanted, |before, after| {
@@ -69,29 +80,20 @@ impl<E> Stages<'_, E> {
         }
         Ok(())
     }
+}
 
-    /// Starts the temporary faults of each point with an SLO at the peak of its log too, and keeps the worst stage. The peak
-    /// alone is not enough, because a quieter time can be worse, as with passive health checks, which need requests.
-    pub(super) fn try_peaks(&mut self) -> Result<(), E> {
-        let points = self.plan.shown_points().iter();
-        let starts_by_point: Vec<_> = points.map(find_starts_at_peak_ns).collect();
-        for turn in 0..2 {
-            let mut wanted = Vec::new();
-            for (index, starts_ns) in starts_by_point.iter().enumerate() {
-                if let Some(first_fault_ns) = starts_ns.and_then(|starts_ns| starts_ns[turn])
-                    && let Some(point) = self.collect(index)
-                {
-                    let settings = StageSettings {
-                        first_fault_ns,
-                        ..point.stage_settings()
-                    };
-                    wanted.push((index, settings));
-                }
-            }
-            self.keep_highest(wanted, measure_impact)?;
+/// Groups the first variants of all points, then their second ones, and so on. The stages of a group run in parallel.
+fn split_into_turns<T>(
+    variants_by_point: impl Iterator<Item = (usize, Vec<T>)>,
+) -> Vec<Vec<(usize, T)>> {
+    let mut turns = Vec::new();
+    for (index, variants) in variants_by_point {
+        turns.resize_with(turns.len().max(variants.len()), Vec::new);
+        for (turn, variant) in iter::zip(&mut turns, variants) {
+            turn.push((index, variant));
         }
-        Ok(())
     }
+    turns
 }
 
 /// Returns the verdict of `point`, its longest downtime in seconds, its errors and its p99, in the order of their weight.
@@ -101,26 +103,36 @@ fn measure_impact(point: &Point) -> (Option<SloVerdict>, [f64; 3]) {
     (point.judge().verdict(), [downtime_s, errors, p99_ms])
 }
 
-/// Lists the indices of the faults of `point` that are also tried on the smallest server. That server takes one slowdown
-/// at a time, so there are none if the user has aimed a slowdown at it.
-pub(super) fn list_movable_slowdowns(point: &PlannedPoint) -> Vec<usize> {
+/// Lists the values of [`StageSettings::slowdowns_of_smallest`] that `point` is tried with after its first stage. Each slowdown
+/// without a stated target moves alone, and then all move together, because there can be too many for every combination.
+pub(super) fn list_other_targets(point: &PlannedPoint) -> Vec<Vec<usize>> {
     let scenario = point.scenario();
-    if !point.study.has_slo() || scenario.find_slowdown_of_smallest().is_some() {
-        return Vec::new();
-    }
-
     let is_movable = |&index: &usize| {
         let kind = scenario.faults[index].kind.name();
-        scenario.can_slow_smaller_server(index)
+        point.study.has_slo()
+            && scenario.can_slow_smaller_server(index)
             && !point.states(&format!("faults.{index}.{kind}.servers"))
     };
-    (0..scenario.faults.len()).filter(is_movable).collect()
+    let movable: Vec<usize> = (0..scenario.faults.len()).filter(is_movable).collect();
+    let together = (movable.len() > 1).then_some(&movable[..]);
+
+    let mut targets = Vec::new();
+    for moved in movable.chunks(1).chain(together) {
+        let mut settings = StageSettings::new(scenario, 1);
+        settings.slowdowns_of_smallest.extend(moved);
+        settings.slowdowns_of_smallest.sort_unstable();
+        // Two faults of one kind cannot hit the only small server at the same time.
+        if point.vary(&settings).is_some() {
+            targets.push(settings.slowdowns_of_smallest);
+        }
+    }
+    targets
 }
 
 /// Returns two starts for the faults of `point`: the highest rate of its log, which makes their onset worst, and the
 /// busiest period of their own length. A start moves back so that the faults fit into the log, and is left out unless it is
 /// later than the default. Returns `None` unless the point has an SLO, and all its faults end.
-fn find_starts_at_peak_ns(point: &PlannedPoint) -> Option<[Option<Nanos>; 2]> {
+fn find_starts_at_peak_ns(point: &PlannedPoint) -> Option<Vec<Nanos>> {
     let scenario = point.scenario();
     let Arrivals::Trace(trace) = &scenario.workload.arrivals else {
         return None;
@@ -141,8 +153,9 @@ fn find_starts_at_peak_ns(point: &PlannedPoint) -> Option<[Option<Nanos>; 2]> {
     ];
 
     let latest_ns = scenario.duration_ns.saturating_sub(span_ns.max(SECOND));
-    Some(log_starts_ns.map(|log_ns| {
+    let starts_ns = log_starts_ns.into_iter().filter_map(|log_ns| {
         let start_ns = ((log_ns? as f64 / trace.speed()) as Nanos).min(latest_ns);
         Some(start_ns / MILLISECOND * MILLISECOND).filter(|ns| *ns > scenario.first_fault_ns())
-    }))
+    });
+    Some(starts_ns.collect())
 }

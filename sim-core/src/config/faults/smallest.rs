@@ -20,7 +20,7 @@ impl FaultKind {
 
 impl Scenario {
     /// Returns the ID of the smallest server for the fault at `index`. Servers that get no requests come last, and so do
-    /// those that other faults select by count or by ID.
+    /// those that other faults select by count or by ID. Faults that hit the smallest take equal servers in turn.
     pub(super) fn find_smallest(&self, index: usize) -> Option<u32> {
         let mut taken = Vec::new();
         for (other, fault) in self.faults.iter().enumerate() {
@@ -44,17 +44,22 @@ impl Scenario {
                     .get(id as usize)
                     .copied()
                     .unwrap_or(0);
-                candidates.push((
-                    is_taken,
-                    requests == 0,
-                    group.priority,
-                    capacity,
-                    Reverse(requests),
-                    id,
-                ));
+                let size = (group.priority, capacity);
+                candidates.push((is_taken, requests == 0, size, Reverse(requests), id));
             }
         }
-        candidates.into_iter().min().map(|(.., id)| id)
+
+        // The requests must not decide which faults share a server, because the faults are validated before the pilot.
+        let sizes = candidates
+            .iter()
+            .map(|&(is_taken, _, size, ..)| (is_taken, size));
+        let smallest = sizes.clone().min()?;
+        let equals = sizes.filter(|size| *size == smallest).count();
+        let earlier = self.faults[..index].iter();
+        let turn = earlier.filter(|it| matches!(it.kind.changes(), Some((_, Targets::Smallest))));
+
+        let (_, &mut (.., id), _) = candidates.select_nth_unstable(turn.count() % equals);
+        Some(id)
     }
 
     /// Returns whether the fault at `index` slows down one server, and the smallest server has less capacity than that.
@@ -72,10 +77,11 @@ impl Scenario {
         self.find_smallest(index).and_then(capacity_of) < target.and_then(capacity_of)
     }
 
-    /// Returns the index of the first slowdown that hits the smallest server.
-    pub fn find_slowdown_of_smallest(&self) -> Option<usize> {
-        let mut faults = self.faults.iter();
-        faults.position(|fault| fault.kind.slowed_servers() == Some(&Targets::Smallest))
+    /// Lists the indices of the slowdowns that hit a smallest server.
+    pub fn list_slowdowns_of_smallest(&self) -> Vec<usize> {
+        let hits_smallest =
+            |index: &usize| self.faults[*index].kind.slowed_servers() == Some(&Targets::Smallest);
+        (0..self.faults.len()).filter(hits_smallest).collect()
     }
 
     /// Makes the fault at `index` hit the smallest server, if it is a slowdown.
@@ -121,6 +127,20 @@ mod tests {
     }
 
     #[test]
+    fn several_faults_take_the_smallest_servers_in_turn() {
+        let faults = "faults = [{ slow.servers = 'the smallest' }, { slow.servers = 'the smallest' }, \
+            { for = '1s', pause.servers = 'the smallest' }]";
+        let scenario = base_scenario_with(&format!("{SERVERS}\n{faults}"));
+        for (requests, expected) in [
+            ([9, 9, 9, 9, 1, 2, 0], [5, 4, 5]),
+            ([9, 9, 3, 4, 0, 2, 0], [5, 3, 5]),
+        ] {
+            let targets = scenario.aim_at_busiest(&requests).all_target_ids();
+            assert_eq!([0, 1, 2].map(|fault| targets[fault][0].start), expected);
+        }
+    }
+
+    #[test]
     fn only_the_slowdown_of_one_larger_server_can_move() {
         let equal = "servers = [{ count = 4, concurrency = 8, service_time = '10ms' }, \
             { count = 1, concurrency = 1, service_time = '10ms', priority = 1 }]";
@@ -136,7 +156,7 @@ mod tests {
             assert_eq!(scenario.can_slow_smaller_server(0), expected, "{fault}");
             if expected {
                 scenario.slow_down_smallest(0);
-                assert_eq!(scenario.find_slowdown_of_smallest(), Some(0), "{fault}");
+                assert_eq!(scenario.list_slowdowns_of_smallest(), [0], "{fault}");
             }
         }
     }
