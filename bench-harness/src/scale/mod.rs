@@ -384,7 +384,7 @@ fn describe_weak_host(trials: &[Trial]) -> Option<String> {
 fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>, Failure> {
     let allowed_bytes = u64::from(args.memory_mb) * 1_000_000;
     let limit_bytes = allowed_bytes.min(Executor::new(None).memory_bytes);
-    let max_runs = args.repeats.unwrap_or(MAX_REPEATS) as usize;
+    let max_runs = args.repeats.unwrap_or(u32::MAX) as usize;
 
     let mut trials = Vec::new();
     for cell in cells {

@@ -20,6 +20,7 @@ pub struct Row<'a> {
     repeats: usize,
     requests: Option<u64>,
     pub ns_per_request: Option<f64>,
+    ns_per_request_second: Option<f64>,
     ns_per_request_median: Option<f64>,
     ns_per_request_max: Option<f64>,
     requests_per_s: Option<f64>,
@@ -64,8 +65,9 @@ pub fn write(rows: &[Row<'_>], out: impl Write) -> io::Result<()> {
 /// Summarizes the runs of `trial`, which is one of `all` trials.
 fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
     let Trial { cell, runs, .. } = trial;
-    let ns_per_request = trial.lowest(|run| Some(run.ns_per_request));
-    let slowest_ns = runs.iter().map(|run| run.ns_per_request).reduce(f64::max);
+    let mut times_ns: Vec<f64> = runs.iter().map(|run| run.ns_per_request).collect();
+    times_ns.sort_by(f64::total_cmp);
+    let ns_per_request = times_ns.first().copied();
     let peak_memory_mb = runs
         .iter()
         .filter_map(|run| run.peak_memory_mb)
@@ -90,8 +92,9 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
         repeats: runs.len(),
         requests: runs.first().map(|run| run.requests),
         ns_per_request: ns_per_request.map(round),
+        ns_per_request_second: times_ns.get(1).copied().map(round),
         ns_per_request_median: trial.median(|run| Some(run.ns_per_request)).map(round),
-        ns_per_request_max: slowest_ns.map(round),
+        ns_per_request_max: times_ns.last().copied().map(round),
         requests_per_s: ns_per_request.map(|ns| (1e9 / ns).round()),
         speedup: trial.median(|run| Some(run.speedup?.factor)).map(round),
         speedup_limit: trial.host_limit().map(round),
@@ -150,12 +153,12 @@ mod tests {
         write(&rows(&trials), &mut text).unwrap();
         let text = String::from_utf8(text).unwrap();
         let expected = [
-            "10,1,random,2,uniform,ok,2,1000000,70.0,80.0,90.0,14285714.0,1.4,1.8,,0.0,,5.0,,,,,,",
-            "10,1,random,1,uniform,ok,3,1000000,100.0,125.0,900.0,10000000.0,,,,0.0,,5.0,,1.0,,,,",
-            "20,1,random,2,uniform,ok,1,1000000,50.0,50.0,50.0,20000000.0,1.5,,,0.0,,5.0,,,,,,",
-            "20,1,random,1,uniform,too_large,0,,,,,,,,,,,5.0,,,,,,\
+            "10,1,random,2,uniform,ok,2,1000000,70.0,90.0,80.0,90.0,14285714.0,1.4,1.8,,0.0,,5.0,,,,,,",
+            "10,1,random,1,uniform,ok,3,1000000,100.0,125.0,125.0,900.0,10000000.0,,,,0.0,,5.0,,1.0,,,,",
+            "20,1,random,2,uniform,ok,1,1000000,50.0,,50.0,50.0,20000000.0,1.5,,,0.0,,5.0,,,,,,",
+            "20,1,random,1,uniform,too_large,0,,,,,,,,,,,,5.0,,,,,,\
              needs about 5 MB of memory; the limit is 4 MB",
-            "30,1,random,1,uniform,failed,0,,,,,,,,,,,5.0,,,,,,killed; by us",
+            "30,1,random,1,uniform,failed,0,,,,,,,,,,,,5.0,,,,,,killed; by us",
         ];
         assert_eq!(text.lines().skip(1).collect::<Vec<_>>(), expected);
     }

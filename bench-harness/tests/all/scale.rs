@@ -217,6 +217,16 @@ fn scale_resumes_after_it_was_killed() {
 }
 
 #[test]
+fn scale_keeps_more_runs_than_its_default_would_make() {
+    let out = tempfile::tempdir().unwrap();
+    let grid = "--workloads uniform --servers 10 --nodes 1 --policies random --threads 1";
+    scale(out.path(), &format!("{grid} --repeats 21"));
+    let (code, _, stderr) = scale(out.path(), grid);
+    assert_eq!(code, 0, "{stderr}");
+    assert_eq!(read_rows(out.path())[0]["repeats"], "21");
+}
+
+#[test]
 fn scale_reports_cells_that_do_not_fit_in_memory() {
     let out = tempfile::tempdir().unwrap();
     let grid = "--workloads uniform --servers 10,1000000 --nodes 1 --policies random --threads 1 --memory-mb 100";
